@@ -21,8 +21,6 @@ pub enum Exit {
 pub fn report(result: anyhow::Result<Exit>) -> ExitCode {
     match result {
         Ok(exit) => ExitCode::from(exit as u8),
-        // It is not an error if the reader closes the pipe early, as `head` does.
-        Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             // If stderr cannot be written to, the exit code still reports the failure.
             _ = writeln!(io::stderr(), "dkron-ha: {}", describe_error(&error));
@@ -45,8 +43,23 @@ pub fn describe_error(error: &anyhow::Error) -> String {
     parts.join(": ")
 }
 
-fn is_broken_pipe(error: &anyhow::Error) -> bool {
-    error
-        .chain()
-        .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe))
+/// For a command that only prints: it is no error if the reader closes the pipe early, as `head` does. A broken
+/// connection to the API server stays an error, because the client's error only has the broken pipe as a cause.
+pub fn allow_closed_output(result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
+    let write_error = result.as_ref().err().and_then(|error| error.downcast_ref::<io::Error>());
+    if write_error.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe) { Ok(Exit::Success) } else { result }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broken_connection_is_not_taken_for_a_closed_output() {
+        let broken_pipe = || io::Error::from(io::ErrorKind::BrokenPipe);
+        let output_error = anyhow::Error::from(broken_pipe()).context("printing");
+        assert_eq!(allow_closed_output(Err(output_error)).ok(), Some(Exit::Success));
+        let connection_error = kube::Error::Service(Box::new(broken_pipe()));
+        assert!(allow_closed_output(Err(connection_error.into())).is_err());
+    }
 }

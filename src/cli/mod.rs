@@ -46,10 +46,12 @@ enum Command {
     /// Inject a running dkron cluster, one pod at a time
     ///
     /// Prints its plan and asks first. It saves the jobs, labels the namespace, and replaces the followers, the leader and the agents, each at a quiet moment. It changes no manifest, and is safe to interrupt and repeat.
+    #[command(after_long_help = include_str!("../../docs/help/opt-in.txt"))]
     OptIn(opt_in_out::OptInOut),
     /// Turn an injected cluster back into plain dkron, one pod at a time
     ///
     /// The reverse of opt-in. It refuses if the plain manifests could not form a cluster again.
+    #[command(after_long_help = include_str!("../../docs/help/opt-in.txt"))]
     OptOut(opt_in_out::OptInOut),
     Uninject(uninject::Uninject),
     Jobs(jobs::Jobs),
@@ -63,7 +65,18 @@ enum Command {
     },
 }
 
-/// Returns the definition of all commands and flags. Shell completions and `docs/interfaces.md` are generated from it.
+impl Command {
+    fn changes_cluster(&self) -> bool {
+        match self {
+            Self::OptIn(_) | Self::OptOut(_) => true,
+            Self::Uninject(command) => command.changes_cluster(),
+            Self::Jobs(command) => command.changes_cluster(),
+            _ => false,
+        }
+    }
+}
+
+/// Returns the definition of all commands and flags. Shell completions are generated from it.
 pub fn command() -> clap::Command {
     Cli::command()
 }
@@ -91,6 +104,7 @@ pub fn main() -> ExitCode {
     let matches =
         with_grouped_help(command()).bin_name(name).get_matches_from(move_command_first(std::env::args_os().collect()));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let changes_cluster = cli.command.changes_cluster();
     let result = match cli.command {
         Command::Demo(command) => command.run(),
         Command::Inject(command) => command.run(),
@@ -107,7 +121,8 @@ pub fn main() -> ExitCode {
         Command::Label(command) => command.run(),
         Command::Certs(command) => command.run(),
     };
-    exit::report(result)
+    // A closed output can end a command halfway through its changes, which must not look like a success.
+    exit::report(if changes_cluster { result } else { exit::allow_closed_output(result) })
 }
 
 /// Lets the flags that select a cluster and a namespace precede the command, as kubectl does. They cannot be global flags

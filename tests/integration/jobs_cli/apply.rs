@@ -175,3 +175,12 @@ async fn diff_shows_only_the_changed_fields_and_hides_what_may_be_a_password() {
     let shown = cluster.run(&[&DIFF[..], &["--show-secrets"]].concat(), &file).await.stdout;
     assert!(shown.contains("+executor_config.url: https://a/?key=new") && !shown.contains("hunter2"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_closed_output_fails_only_a_command_that_changes_jobs() {
+    let cluster = Cluster::with_jobs(&json!([job("old", &json!({}))])).await;
+    let export = cluster.run_with_closed_output(&["export"], "").await;
+    assert_eq!((export.code, &*export.stderr), (0, ""));
+    let apply = cluster.run_with_closed_output(&APPLY, job("new", &json!({})).to_string()).await;
+    assert_eq!(apply.code, 1, "{apply:?}");
+}

@@ -50,12 +50,16 @@ impl Api {
 
     /// Runs `dkron-ha jobs`. `DKRON_HA_PROGRAM` names another build of the program.
     pub async fn run(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
+        self.run_with_output(arguments, input, Stdio::piped()).await
+    }
+
+    async fn run_with_output(&self, arguments: &[&str], input: impl AsRef<[u8]>, stdout: Stdio) -> Output {
         let mut stdin = NamedTempFile::new().expect("a file");
         stdin.write_all(input.as_ref()).expect("a written file");
         let mut command =
             Command::new(env::var_os("DKRON_HA_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_dkron-ha").into()));
         command.arg("jobs").args(arguments).env("KUBECONFIG", self.kubeconfig.path());
-        command.stdin(Stdio::from(stdin.reopen().expect("a file")));
+        command.stdin(Stdio::from(stdin.reopen().expect("a file"))).stdout(stdout);
         let output = tokio::task::spawn_blocking(move || command.output()).await.expect("no panic").expect("an output");
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
         Output { code: output.status.code().expect("an exit code"), stdout, stderr }
@@ -204,6 +208,12 @@ impl Cluster {
 
     pub async fn run(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
         self.api.run(arguments, input).await
+    }
+
+    /// Runs a command whose standard output has no reader, as after `| head` has exited.
+    pub async fn run_with_closed_output(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
+        let (_, writer) = std::io::pipe().expect("a pipe");
+        self.api.run_with_output(arguments, input, writer.into()).await
     }
 
     /// Runs a command that must succeed, and returns its standard output.

@@ -64,6 +64,7 @@ use validate::Validate;
 ///
 /// Reaches dkron through the Kubernetes API server.
 #[derive(Debug, Args)]
+#[command(after_long_help = include_str!("../../../../docs/help/jobs.txt"))]
 pub struct Jobs {
     #[command(subcommand)]
     command: JobsCommand,
@@ -101,11 +102,13 @@ enum JobsCommand {
     },
     /// Print the output of a job's latest run, or of another one
     ///
-    /// dkron keeps the last 100 runs of a job, and the last 256 KB of each one's output.
+    /// dkron keeps the last 100 runs of a job, and the last 256 KB of each one's output. A pipe gets the output as dkron
+    /// serves it, and a terminal gets it without control characters.
     Logs(Logs),
     /// End a shell job's runs in progress with SIGTERM, and after 10 s with SIGKILL
     ///
     /// The runs are recorded as failed, no retry follows, and the job stays scheduled. Needs the right to exec into their pods.
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-stop.txt"))]
     Stop(Stop),
     /// Print all jobs without their executions, including any passwords in them
     Export {
@@ -124,11 +127,13 @@ enum JobsCommand {
     /// Check JSON or YAML files of jobs without a cluster, and print each job's next runs
     ///
     /// Exits with 1 if a file has a mistake. A schedule without a time zone is shown in UTC, which dkron's image uses.
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-apply.txt"))]
     Validate(Validate),
     /// Create and update jobs from JSON or YAML files
     ///
     /// Checks all jobs before it changes any, saves only those that differ, and undoes its changes if dkron rejects one. It is
     /// safe to repeat. A paused job stays paused.
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-apply.txt"))]
     Apply(Apply),
     /// Show what `jobs apply` would change
     ///
@@ -143,6 +148,7 @@ enum JobsCommand {
     /// Keep jobs from running until `jobs resume`
     ///
     /// The runs that are due meanwhile are listed by `jobs missed`, but fire no alert and are not caught up. It is safe to repeat, which also sets a new --for.
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-pause.txt"))]
     Pause {
         #[command(flatten)]
         target: PauseTarget,
@@ -156,10 +162,12 @@ enum JobsCommand {
     /// End a pause, and count the runs that were due meanwhile
     ///
     /// Give it the jobs and the --reason that `jobs pause` had. A job runs again when all of its pauses have ended.
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-pause.txt"))]
     Resume(PauseTarget),
     /// Create the jobs from a file, or decide about those that an automatic restore has held back
     ///
     /// No job runs until all have been created. If the restore of a file is interrupted, repeat it with --missing.
+    #[command(after_long_help = include_str!("../../../../docs/help/jobs-restore.txt"))]
     Restore {
         /// Name of the StatefulSet, or the cluster name of bare pods [default: the only cluster in the namespace]
         set: Option<String>,
@@ -197,6 +205,7 @@ enum JobsCommand {
     ///
     /// --missed leaves out the jobs that have run since or were changed, and the runs that may have started. It is safe to
     /// repeat. It exits with 1 if a start has failed. It also starts jobs that have opted out of catch-up, so read the plan of --dry-run first.
+    /// A child whose parent is being started is left out too, so repeat the command if that parent fails.
     #[command(
         override_usage = "dkron-ha jobs run [OPTIONS] <JOB> [SET]\n       dkron-ha jobs run [OPTIONS] --missed [JOB]..."
     )]
@@ -230,6 +239,19 @@ enum JobsCommand {
 }
 
 impl Jobs {
+    pub fn changes_cluster(&self) -> bool {
+        !matches!(
+            self.command,
+            JobsCommand::List { .. }
+                | JobsCommand::Describe { .. }
+                | JobsCommand::Logs(_)
+                | JobsCommand::Export { .. }
+                | JobsCommand::Validate(_)
+                | JobsCommand::Diff { .. }
+                | JobsCommand::Missed { .. }
+        )
+    }
+
     pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
             JobsCommand::List { all_namespaces: true, output, .. } => {
@@ -294,7 +316,7 @@ impl Jobs {
     fn diff(&self, files: &JobFiles, shows_secrets: bool) -> Exit {
         let result = self.cluster.with_client(async |client| files.diff(&client, shows_secrets).await);
         result.unwrap_or_else(|error| {
-            exit::report(Err(error));
+            exit::report(exit::allow_closed_output(Err(error)));
             Exit::Trouble
         })
     }

@@ -48,6 +48,10 @@ pub struct Uninject {
 }
 
 impl Uninject {
+    pub fn changes_cluster(&self) -> bool {
+        self.set.is_some() && !self.dry_run
+    }
+
     pub fn run(self) -> anyhow::Result<Exit> {
         match self.set.as_deref().map(strip_kind_prefix) {
             Some(name) => {

@@ -44,8 +44,11 @@ pub struct Pause {
     pub reason: String,
     pub since: Timestamp,
     pub scope: Scope,
-    /// The scopes of the `resume` commands without a reason that have ended another pause instead. Repeating one
-    /// must not end this pause.
+    /// Makes it harmless to repeat a `resume` that has no `--reason`. It holds the scopes of such commands that have
+    /// ended another pause of the job, and have left this one.
+    ///
+    /// For example, a job has two pauses of `--all`. A first `resume --all` ends the newer one, and adds `All` to this
+    /// field of the older one. A second `resume --all` finds that mark, and ends nothing.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub outlasted: BTreeSet<Scope>,
 }
@@ -108,11 +111,7 @@ pub type Selection<'a> = BTreeMap<&'a str, Option<Pauses>>;
 pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
     adopt_pause_without_scope(jobs, pause);
     for_each_group(jobs, &pause.scope, |group| {
-        let reason = match newest(all_pauses(group), &pause.scope).filter(|_| pause.reason.is_empty()) {
-            Some(longer) if longer.until > pause.until => format!("begun at {:.0}", pause.since),
-            continued => continued.unwrap_or(pause).reason.clone(),
-        };
-        let pause = Pause { reason, ..pause.clone() };
+        let pause = Pause { reason: choose_reason(group, pause), ..pause.clone() };
         for pauses in group {
             let mut list: Vec<_> = pauses.iter().flat_map(Pauses::iter).cloned().collect();
             match list.iter_mut().find(|other| other.is_same(&pause)) {
@@ -124,7 +123,20 @@ pub fn begin(jobs: &mut Selection<'_>, pause: &Pause) {
     });
 }
 
-/// A pause of 0.9.0 has no scope. If every job has one that `pause` for all jobs continues, it was one of all jobs too.
+/// The reason under which [`begin`] stores `pause`. If a pause has that reason and the same scope, it is continued.
+fn choose_reason(group: &[&mut Option<Pauses>], pause: &Pause) -> String {
+    if !pause.reason.is_empty() {
+        return pause.reason.clone();
+    }
+    let Some(existing) = newest(all_pauses(group), &pause.scope) else { return String::new() };
+    let would_cut_short = existing.until > pause.until;
+    if would_cut_short { format!("begun at {:.0}", pause.since) } else { existing.reason.clone() }
+}
+
+/// Lets `pause --all` extend a pause from release 0.9.0, instead of adding a second one.
+///
+/// That release did not store the scope. Its pause gets the scope `All` if every selected job has such a pause as its
+/// oldest, and the new `pause` continues it: the new one ends no earlier, and has the same reason or none.
 fn adopt_pause_without_scope(jobs: &mut Selection<'_>, pause: &Pause) {
     let is_continued = |old: &Pause| {
         (old.scope == Scope::Unknown && old.until <= pause.until)
@@ -157,30 +169,50 @@ pub fn end(jobs: &mut Selection<'_>, scope: &Scope, reason: Option<&str>) {
 }
 
 fn choose_pause_to_end(group: &[&mut Option<Pauses>], scope: &Scope, reason: Option<&str>) -> Option<Pause> {
-    let with_reason = |scope: &Scope| all_pauses(group).find(|it| it.scope == *scope && Some(&*it.reason) == reason);
-    // The group's only pause ends whatever its scope, unless the command is for an owner or only repeats an earlier
-    // one.
-    let is_only = |only: &&Pause| all_pauses(group).all(|it| it.is_same(only) && !it.outlasted.contains(scope));
-    let only = || all_pauses(group).next().filter(is_only).filter(|_| !matches!(scope, Scope::Owner(_)));
     let chosen = match reason {
-        Some(_) => with_reason(scope).or_else(|| with_reason(&Scope::Unknown)),
-        None => newest(all_pauses(group), scope).or_else(only),
+        // A pause from 0.9.0 has no scope, so its reason alone selects it.
+        Some(reason) => find_pause(group, scope, reason).or_else(|| find_pause(group, &Scope::Unknown, reason)),
+        None => newest(all_pauses(group), scope).or_else(|| only_pause_to_end(group, scope)),
     };
     chosen.cloned()
 }
 
+fn find_pause<'a>(group: &'a [&mut Option<Pauses>], scope: &Scope, reason: &str) -> Option<&'a Pause> {
+    all_pauses(group).find(|pause| pause.scope == *scope && pause.reason == reason)
+}
+
+/// The group's only pause, which a `resume` without a reason ends even if the pause has another scope. That does not
+/// hold for a `resume --owner`, or for a command that repeats an earlier one.
+fn only_pause_to_end<'a>(group: &'a [&mut Option<Pauses>], scope: &Scope) -> Option<&'a Pause> {
+    let first = all_pauses(group).next()?;
+    let has_several_pauses = all_pauses(group).any(|pause| !pause.is_same(first));
+    let is_repeated_command = all_pauses(group).any(|pause| pause.outlasted.contains(scope));
+    let is_for_owner = matches!(scope, Scope::Owner(_));
+    if has_several_pauses || is_repeated_command || is_for_owner { None } else { Some(first) }
+}
+
 /// Calls `change` with each group of jobs for which one pause is chosen. That is the whole selection, unless the jobs
 /// were named: those may have been paused by separate commands, so each is a group by itself.
-fn for_each_group(jobs: &mut Selection<'_>, scope: &Scope, change: impl FnMut(&mut [&mut Option<Pauses>])) {
-    let size = if *scope == Scope::Named { 1 } else { usize::MAX };
-    jobs.values_mut().collect::<Vec<_>>().chunks_mut(size).for_each(change);
+fn for_each_group(jobs: &mut Selection<'_>, scope: &Scope, mut change: impl FnMut(&mut [&mut Option<Pauses>])) {
+    if *scope == Scope::Named {
+        for pauses in jobs.values_mut() {
+            change(&mut [pauses]);
+        }
+    } else {
+        let mut all: Vec<_> = jobs.values_mut().collect();
+        change(&mut all);
+    }
 }
 
 fn all_pauses<'a>(group: &'a [&mut Option<Pauses>]) -> impl Iterator<Item = &'a Pause> + Clone {
     group.iter().flat_map(|pauses| pauses.iter()).flat_map(Pauses::iter)
 }
 
-/// The newest pause of the `scope` that has outlasted no `resume` of that scope.
+/// The newest pause of the `scope`, apart from those that an earlier `resume` of that scope has left in place. Skipping
+/// them makes a repeated `resume` harmless: after `resume --all` has ended the newer of two pauses, a second
+/// `resume --all` does not find the older one. See [`Pause::outlasted`].
+///
+/// A mark on one job counts for all of them, because an interrupted `resume` can have marked only some.
 fn newest<'a>(pauses: impl Iterator<Item = &'a Pause> + Clone, scope: &Scope) -> Option<&'a Pause> {
     let own = pauses.filter(|pause| pause.scope == *scope);
     let spared: BTreeSet<_> = own.clone().filter(|it| it.outlasted.contains(scope)).map(|it| &it.reason).collect();

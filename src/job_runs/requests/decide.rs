@@ -1,5 +1,8 @@
 //! Decides what a request of `dkron-ha jobs run --missed` or `jobs dismiss` does about each job.
 //!
+//! A *request* is what such a command asks of the sidecar. A *miss* is an entry of the sidecar's stored report: runs of
+//! one job that were due and have no execution. *Catch-up* is the late start that a job can get without a command.
+//!
 //! For a run request, there are two stages:
 //!
 //! 1. [`JobMisses::answer`] answers from the stored report alone, and [`settle`] closes the misses that need no start.
@@ -30,10 +33,12 @@ impl<'a> JobMisses<'a> {
     /// Lists the jobs that a request has to answer for, in the order of their due times.
     pub fn list(report: &'a Report, since: Timestamp, until: Timestamp) -> Vec<Self> {
         let of_job = |misses: &'a [Miss]| {
-            let open = || misses.iter().filter(|miss| miss.first_due <= until && !miss.was_made_up_unaided());
-            let is_in_range = open().any(|miss| miss.last_due >= since);
+            // A miss is "made up unaided" if the job has started since, with no alert and no command. Nobody needs an
+            // answer about such a miss.
+            let relevant = || misses.iter().filter(|miss| miss.first_due <= until && !miss.was_made_up_unaided());
+            let is_in_range = relevant().any(|miss| miss.last_due >= since);
             // A run can be older than `since`, and still be the reason for the alert.
-            let is_alerting = open().any(|miss| miss.lost_at() >= Some(since) || report.is_open(miss));
+            let is_alerting = relevant().any(|miss| miss.lost_at() >= Some(since) || report.is_open(miss));
             let latest = misses.iter().max_by_key(|miss| (miss.last_due, miss.outcome().is_in_doubt()))?;
             (is_in_range || is_alerting).then_some(Self { misses, latest, is_in_range })
         };
@@ -45,32 +50,52 @@ impl<'a> JobMisses<'a> {
     /// Answers from the report. `examined` is what this request has found out about the job. Returns `None` if another
     /// command has closed all of its misses without a run.
     pub fn answer(&self, report: &Report, request: u32, examined: Option<Answer>) -> Option<Answer> {
-        let latest = self.latest;
+        self.find_overriding_answer(request).or(examined).or_else(|| self.answer_unexamined(report))
+    }
+
+    /// The answer that holds whatever an examination has found, because a start has happened, is under way, or is not
+    /// allowed.
+    fn find_overriding_answer(&self, request: u32) -> Option<Answer> {
         // A request starts a job only once, even if the job loses another run in the meantime.
-        let own_start = self.misses.iter().rev().filter(|miss| miss.request() == Some(request)).find_map(|miss| {
-            match miss.outcome() {
-                Outcome::CaughtUp { .. } => Some(Answer::Started),
-                Outcome::Unconfirmed { .. } if miss.state() == MissState::InDoubt => Some(Answer::Unconfirmed),
-                _ => None,
-            }
-        });
-        let unfinished = self.misses.iter().find(|miss| miss.outcome().deadline().is_some());
+        if let Some(answer) = self.find_start_by(request) {
+            return Some(answer);
+        }
+        if !self.is_in_range {
+            return Some(Answer::TooOld);
+        }
+        // A miss has a deadline while a start for it is awaited or under way.
+        if let Some(unfinished) = self.misses.iter().find(|miss| miss.outcome().deadline().is_some()) {
+            let is_for_command = unfinished.request().is_some();
+            return Some(if is_for_command { Answer::Starting } else { Answer::LeftToCatchUp });
+        }
+        self.latest.was_run_by_hand().then_some(Answer::AlreadyStarted)
+    }
+
+    /// The answer if `request` itself has started the job, or may have.
+    fn find_start_by(&self, request: u32) -> Option<Answer> {
+        let mut own_misses = self.misses.iter().rev().filter(|miss| miss.request() == Some(request));
+        own_misses.find_map(|miss| match miss.outcome() {
+            Outcome::CaughtUp { .. } => Some(Answer::Started),
+            Outcome::Unconfirmed { .. } if miss.state() == MissState::InDoubt => Some(Answer::Unconfirmed),
+            _ => None,
+        })
+    }
+
+    /// The answer for a job that the request has not examined. `None` if its misses were all closed without a run.
+    fn answer_unexamined(&self, report: &Report) -> Option<Answer> {
+        let is_lost = matches!(self.latest.state(), MissState::Lost | MissState::LeftToDkron);
+        if is_lost && !report.may_lack_runs_after(self.latest.last_due) {
+            return Some(Answer::Pending);
+        }
         let has_open_doubt =
             self.misses.iter().any(|miss| miss.state() == MissState::InDoubt && miss.lost_at().is_some());
-        // The first five answers hold whatever an examination has found, because a start has happened, is under way, or
-        // is not allowed. For the others, `examined` takes precedence.
-        let answer = match latest.state() {
-            _ if own_start.is_some() => return own_start,
-            _ if !self.is_in_range => return Some(Answer::TooOld),
-            _ if unfinished.is_some_and(|miss| miss.request().is_some()) => return Some(Answer::Starting),
-            _ if unfinished.is_some() => return Some(Answer::LeftToCatchUp),
-            _ if latest.was_run_by_hand() => return Some(Answer::AlreadyStarted),
-            MissState::Lost | MissState::LeftToDkron if !report.may_lack_runs_after(latest.last_due) => Answer::Pending,
-            _ if latest.has_run_since() && !has_open_doubt => Answer::RanSince,
-            _ if self.misses.iter().all(|miss| miss.state() == MissState::Closed) => return examined,
-            _ => Answer::InDoubt,
-        };
-        examined.or(Some(answer))
+        if self.latest.has_run_since() && !has_open_doubt {
+            return Some(Answer::RanSince);
+        }
+        if self.misses.iter().all(|miss| miss.state() == MissState::Closed) {
+            return None;
+        }
+        Some(Answer::InDoubt)
     }
 }
 
@@ -78,7 +103,8 @@ impl<'a> JobMisses<'a> {
 pub fn answer_dismissal(misses: &[Miss], request: u32, until: Timestamp) -> Option<Answer> {
     let mut covered = misses.iter().filter(|miss| miss.first_due <= until);
     if covered.clone().any(|miss| miss.state() != MissState::Closed) {
-        // A claim has to end first.
+        // Before a sidecar starts a job, it *claims* the miss in the report, so that no other sidecar starts it too. A
+        // dismissal cannot close the miss until that attempt has ended.
         return Some(Answer::Starting);
     }
     covered.any(|miss| miss.request() == Some(request)).then_some(Answer::Dismissed)
@@ -121,48 +147,78 @@ pub struct Examination<'a> {
 }
 
 impl Examination<'_> {
-    /// The answer `WouldStart` allows a start. Returns `None` if the job must be examined again later.
+    /// Says whether to start the job, and how its misses change. Only the answer `WouldStart` allows a start. Returns
+    /// `None` if the job must be examined again later.
     pub fn rule(self, request: u32) -> Option<Ruling> {
-        let Self { miss, job, decision, .. } = self;
-        let answer = match (&decision, job) {
-            // First come the reasons for which the miss no longer applies to the job.
-            (_, None) => Answer::Deleted,
-            (Decision::Finish(Outcome::Superseded { .. }), _) => Answer::RanSince,
-            (Decision::Finish(Outcome::Cancelled), Some(job)) if job.is_switched_off() => Answer::Disabled,
-            // Without a stamp, a due time that is not in the schedule does not prove that the schedule has changed.
-            (Decision::Finish(Outcome::Cancelled), _)
-                if miss.stamp.is_some() || *miss.outcome() == Outcome::Cancelled =>
-            {
-                Answer::Rescheduled
-            }
-            (Decision::Finish(Outcome::Expired), _) => return None,
-            (Decision::Finish(_), _) => Answer::InDoubt,
-            // The audit has yet to decide whether the erased history can have held a run.
-            _ if miss.stamp.is_some_and(|stamp| stamp.is_erased_from(job)) => return None,
-            // These rule a start out for now, even if the rules of catch-up would allow one.
-            (_, Some(job)) if job.is_paused() => Answer::Paused,
-            (_, Some(job)) if !self.knows_runs && (job.forbids_overlap() || !job.parent_job.is_empty()) => {
-                Answer::Unchecked
-            }
-            _ if self.is_left_to_parent => Answer::LeftToParent,
-            (Decision::Start, _) => Answer::WouldStart,
-            // Catch-up would wait, so the answer says for what.
-            _ if !self.has_node => Answer::NoNode,
-            _ => Answer::Busy,
-        };
+        let answer = self.choose_answer()?;
+        let transition = self.choose_transition(answer, request);
+        Some(Ruling { answer, transition })
+    }
+
+    fn choose_answer(&self) -> Option<Answer> {
+        let Some(job) = self.job else { return Some(Answer::Deleted) };
+        if let Decision::Finish(outcome) = &self.decision {
+            return self.explain_finish(job, outcome);
+        }
+        // The *stamp* records the job's schedule and its number of results from when the miss was found. If results
+        // have vanished since, the job's history was erased, and with it any trace of a later run. The sidecar's
+        // regular check for missed runs (the *audit*) has yet to decide whether there can have been such a run.
+        if self.miss.stamp.is_some_and(|stamp| stamp.is_erased_from(Some(job))) {
+            return None;
+        }
+        Some(self.start_or_wait(job))
+    }
+
+    /// The answer if the rules of catch-up give up on the miss with `outcome`, so that the job is not started.
+    fn explain_finish(&self, job: &Job, outcome: &Outcome) -> Option<Answer> {
+        // A due time that is not in the job's schedule only proves a change if the miss has recorded the earlier
+        // schedule in its stamp, or has been cancelled before.
+        let can_prove_change = self.miss.stamp.is_some() || *self.miss.outcome() == Outcome::Cancelled;
+        match outcome {
+            Outcome::Superseded { .. } => Some(Answer::RanSince),
+            Outcome::Cancelled if job.is_switched_off() => Some(Answer::Disabled),
+            Outcome::Cancelled if can_prove_change => Some(Answer::Rescheduled),
+            Outcome::Expired => None,
+            _ => Some(Answer::InDoubt),
+        }
+    }
+
+    /// The answer for a job that still needs its run: `WouldStart`, or what keeps it from being started now.
+    fn start_or_wait(&self, job: &Job) -> Answer {
+        // The first three checks rule a start out, even if the rules of catch-up would allow one.
+        if job.is_paused() {
+            return Answer::Paused;
+        }
+        let depends_on_other_runs = job.forbids_overlap() || !job.parent_job.is_empty();
+        if depends_on_other_runs && !self.knows_runs {
+            return Answer::Unchecked;
+        }
+        if self.is_left_to_parent {
+            return Answer::LeftToParent;
+        }
+        if self.decision == Decision::Start {
+            return Answer::WouldStart;
+        }
+        // Catch-up would wait, so the answer says for what.
+        if self.has_node { Answer::Busy } else { Answer::NoNode }
+    }
+
+    /// The change to the job's misses that goes with `answer`.
+    fn choose_transition(self, answer: Answer, request: u32) -> Option<Transition> {
         // A busy `forbid` job may only be finishing a run from before the miss.
         let is_about_to_run =
-            answer == Answer::LeftToParent || (answer == Answer::Busy && !job.is_some_and(Job::forbids_overlap));
-        let transition = match decision {
+            answer == Answer::LeftToParent || (answer == Answer::Busy && !self.job.is_some_and(Job::forbids_overlap));
+        match self.decision {
             Decision::Finish(outcome) if answer != Answer::InDoubt => Some(Transition::SetAside { request, outcome }),
             // This transition fires the alert until dkron has run the job.
-            _ => (is_about_to_run && miss.cause != Cause::Paused).then_some(Transition::LeaveToDkron { request }),
-        };
-        Some(Ruling { answer, transition })
+            _ if is_about_to_run && self.miss.cause != Cause::Paused => Some(Transition::LeaveToDkron { request }),
+            _ => None,
+        }
     }
 }
 
-/// Whether an ancestor's run is going to start the job, if it succeeds. `None` until that can be told.
+/// Whether an ancestor's run is going to start the job, if it succeeds. dkron runs a child after each success of its
+/// parent, so the request must not start the child as well. `None` until the ancestors have their final answers.
 pub fn will_parent_start(
     miss: &Miss,
     reply: &Reply,
@@ -177,25 +233,36 @@ pub fn will_parent_start(
     }
     let is_ancestor = |other: &str| starters.contains(&other);
     let ancestors = || reply.jobs.iter().filter(|other| is_ancestor(&other.job));
-    // After a change of leader, a run that is still going is not among the dispatched ones.
-    let may_be_running = |other: &Miss| match *other.outcome() {
-        Outcome::CaughtUp { at } | Outcome::Superseded { at } | Outcome::Unconfirmed { at }
-            if at > miss.last_due && is_ancestor(&other.job) =>
-        {
-            // A job without any result may have had its history cleared since, so that wait needs an end.
-            let is_unfinished = |end: Option<Timestamp>| end.map_or(now < at + LIFETIME, |end| end < at);
-            jobs.get(&other.job).is_some_and(|ancestor| is_unfinished(ancestor.last_result()))
-        }
-        _ => false,
+    if !ancestors().all(|other| other.answer.is_final()) {
+        return None;
+    }
+    let will_start_ancestor =
+        ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp));
+    if will_start_ancestor {
+        return Some(true);
+    }
+    // After a change of leader, `activity` lacks the runs that are still going, so the report is asked too.
+    let mut misses_of_ancestors = report.misses.iter().filter(|other| is_ancestor(&other.job));
+    if misses_of_ancestors.any(|other| may_still_be_running(other, miss.last_due, jobs, now)) {
+        return Some(true);
+    }
+    Some(starters.iter().any(|ancestor| activity.is_busy(ancestor)))
+}
+
+/// Whether `miss` records a start of its job, certain or not, that is later than `after` and has no result yet.
+fn may_still_be_running(miss: &Miss, after: Timestamp, jobs: &Jobs, now: Timestamp) -> bool {
+    let (Outcome::CaughtUp { at } | Outcome::Superseded { at } | Outcome::Unconfirmed { at }) = *miss.outcome() else {
+        return false;
     };
-    let are_ancestors_decided = ancestors().all(|other| other.answer.is_final());
-    are_ancestors_decided.then(|| {
-        let will_start_ancestor =
-            ancestors().any(|JobAnswer { answer, .. }| matches!(answer, Answer::WouldStart | Answer::LeftToCatchUp));
-        will_start_ancestor
-            || report.misses.iter().any(may_be_running)
-            || starters.iter().any(|ancestor| activity.is_busy(ancestor))
-    })
+    if at <= after {
+        return false;
+    }
+    let Some(job) = jobs.get(&miss.job) else { return false };
+    match job.last_result() {
+        Some(ended_at) => ended_at < at,
+        // A job without any result may have had its history cleared since, so that wait needs an end.
+        None => now < at + LIFETIME,
+    }
 }
 
 /// Why the job's owner may not want a start now for the run that was due at `due`.

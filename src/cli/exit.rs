@@ -43,6 +43,15 @@ pub fn describe_error(error: &anyhow::Error) -> String {
     parts.join(": ")
 }
 
+/// Prints the output of a command whose exit code is a verdict. That code must not depend on whether the reader has
+/// closed the pipe.
+pub fn print_before_verdict(text: &str) -> io::Result<()> {
+    match io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
+}
+
 /// For a command that only prints: it is no error if the reader closes the pipe early, as `head` does. A broken
 /// connection to the API server stays an error, because the client's error only has the broken pipe as a cause.
 pub fn allow_closed_output(result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::Value;
 
-use crate::cli::exit::Exit;
+use crate::cli::exit::{Exit, print_before_verdict};
 use crate::cli::flags::PodFlags;
 use crate::cli::input::{input_name, read_documents};
 use crate::cli::offline::{
@@ -63,7 +63,7 @@ impl Inject {
             }
         }
         let output: Vec<Document> = applied.into_iter().flat_map(output_documents).collect();
-        io::stdout().write_all(manifest::write(&output)?.as_bytes()).context("standard output")?;
+        print_before_verdict(&manifest::write(&output)?).context("standard output")?;
         Ok(exit)
     }
 }

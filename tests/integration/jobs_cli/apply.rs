@@ -184,3 +184,11 @@ async fn a_closed_output_fails_only_a_command_that_changes_jobs() {
     let apply = cluster.run_with_closed_output(&APPLY, job("new", &json!({})).to_string()).await;
     assert_eq!(apply.code, 1, "{apply:?}");
 }
+
+#[tokio::test]
+async fn a_closed_output_does_not_hide_a_failed_validation() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    let orphan = job("child", &json!({"parent_job": "absent"})).to_string();
+    let validate = cluster.run_with_closed_output(&["validate", "--strict", "-f", "-"], orphan).await;
+    assert!(validate.code == 1 && validate.stderr.contains("absent"), "{validate:?}");
+}

@@ -61,7 +61,7 @@ pub struct Apply {
     files: JobFiles,
     /// Print what would change, and change nothing
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Do not ask before a prune that deletes most of the owner's jobs, or may delete another team's
     #[arg(short, long)]
     yes: bool,

@@ -240,16 +240,23 @@ enum JobsCommand {
 
 impl Jobs {
     pub fn changes_cluster(&self) -> bool {
-        !matches!(
-            self.command,
+        match &self.command {
+            JobsCommand::Apply(apply) => !apply.dry_run,
+            JobsCommand::Run(run) => !run.dry_run,
+            JobsCommand::Stop(_)
+            | JobsCommand::Pause { .. }
+            | JobsCommand::Resume(_)
+            | JobsCommand::Restore { .. }
+            | JobsCommand::Dismiss { .. }
+            | JobsCommand::Unblock { .. } => true,
             JobsCommand::List { .. }
-                | JobsCommand::Describe { .. }
-                | JobsCommand::Logs(_)
-                | JobsCommand::Export { .. }
-                | JobsCommand::Validate(_)
-                | JobsCommand::Diff { .. }
-                | JobsCommand::Missed { .. }
-        )
+            | JobsCommand::Describe { .. }
+            | JobsCommand::Logs(_)
+            | JobsCommand::Export { .. }
+            | JobsCommand::Validate(_)
+            | JobsCommand::Diff { .. }
+            | JobsCommand::Missed { .. } => false,
+        }
     }
 
     pub fn run(self) -> anyhow::Result<Exit> {
@@ -340,8 +347,8 @@ fn print<T: Serialize>(
     format: fn(&T) -> Result<String, fmt::Error>,
 ) -> anyhow::Result<()> {
     match output {
-        OutputFormat::Text => write!(io::stdout(), "{}", format(value)?)?,
-        OutputFormat::Json => writeln!(io::stdout(), "{}", serde_json::to_string_pretty(value)?)?,
+        OutputFormat::Text => exit::print_before_verdict(&format(value)?)?,
+        OutputFormat::Json => exit::print_before_verdict(&(serde_json::to_string_pretty(value)? + "\n"))?,
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ pub struct RunArgs {
     since: Option<SignedDuration>,
     /// Show what --missed would do, and change nothing
     #[arg(long, requires = "missed")]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Start a job with `concurrency: forbid` even if dkron or the leader's sidecar cannot be asked whether it is running
     #[arg(long, conflicts_with = "missed")]
     force: bool,

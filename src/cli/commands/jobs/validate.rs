@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::files::{self, ensure_no_mistakes, report_warnings};
 use super::zones;
+use crate::cli::exit::print_before_verdict;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
@@ -57,7 +58,7 @@ impl Validate {
             (find_mistakes(&input), warnings::find(&files, None, now), next_runs.join())
         });
         ensure_no_mistakes(&mistakes?)?;
-        io::stdout().write_all(next_runs.unwrap_or_else(|panic| resume_unwind(panic)).as_bytes())?;
+        print_before_verdict(&next_runs.unwrap_or_else(|panic| resume_unwind(panic)))?;
         for job in files.iter().filter(is_orphan) {
             let parent = list_names([job.text("parent_job")]);
             warnings.push(Mistake::new(job, format!("its parent {parent} is in none of these files")));

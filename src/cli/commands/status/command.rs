@@ -9,7 +9,7 @@ use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health::SETTLE_TIME;
 use crate::cli::commands::status::fetch::{fetch_all_clusters, fetch_clusters};
 use crate::cli::commands::status::{StatusReport, json, overview};
-use crate::cli::exit::{Exit, describe_error};
+use crate::cli::exit::{Exit, describe_error, print_before_verdict};
 use crate::cli::terminal::output::OutputFormat;
 use crate::cli::terminal::progress::with_progress;
 
@@ -51,7 +51,7 @@ impl Status {
             };
             let (mut output, exit) = self.poll(&fetch).await?;
             if !self.watch {
-                write!(io::stdout(), "{output}")?;
+                print_before_verdict(&output)?;
                 return Ok(exit);
             }
             let is_text = self.output == OutputFormat::Text;

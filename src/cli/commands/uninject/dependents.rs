@@ -34,7 +34,7 @@ pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result
         describe(
             |job| job.disabled && Mark::of(job) == Some(Mark::Automatic),
             "wait for an unfinished restore",
-            "wait for it, or see `dkron-ha status`",
+            "wait for it, or enable them in dkron if no injected server leads",
         ),
         describe(Job::is_paused, "are paused", "run `dkron-ha jobs resume`"),
         describe(

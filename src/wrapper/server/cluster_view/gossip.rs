@@ -1,4 +1,12 @@
 //! Serf membership: how the local dkron sees the peers, and how the peers see this server.
+//!
+//! Serf is dkron's gossip protocol. Every dkron keeps its own list of the members, each with a node name, an IP and a
+//! status such as alive or failed. The lists can disagree, so this module compares the local one with those of the
+//! peers. That answers three questions:
+//!
+//! - Before dkron starts: does a peer still list this server's name at another IP, or its IP under another name?
+//! - While dkron runs: is this server *unseen*, which means that the others do not list it as alive?
+//! - Before dkron stops: which peers are alive, and has the news of this server's leave had time to spread?
 
 use std::mem;
 use std::net::IpAddr;
@@ -11,9 +19,13 @@ use crate::wrapper::server::times;
 
 impl ClusterView {
     /// Records the result of a poll of the local dkron. `None` means that its HTTP API did not answer.
+    ///
+    /// If dkron names a leader that [is leaving](Self::is_leaving), the poll is recorded as if it had named none.
     pub fn record_local_poll(&mut self, mut dkron: Option<DkronView>) {
-        if let Some(DkronView { leader, members, .. }) = &mut dkron {
-            leader.take_if(|leader| members.iter().any(|member| member.name == leader.name && self.is_leaving(member)));
+        if let Some(dkron) = &mut dkron
+            && self.names_leaving_leader(dkron)
+        {
+            dkron.leader = None;
         }
         let now = self.now.at;
         let previous = mem::take(&mut self.serf_members);
@@ -26,6 +38,12 @@ impl ClusterView {
         self.local_dkron = dkron;
     }
 
+    /// Whether the leader that `dkron` names is leaving the cluster, so that this server cannot rely on it.
+    fn names_leaving_leader(&self, dkron: &DkronView) -> bool {
+        let Some(leader) = &dkron.leader else { return false };
+        dkron.members.iter().any(|member| member.name == leader.name && self.is_leaving(member))
+    }
+
     /// Whether a member is leaving the cluster.
     ///
     /// Serf's word is not enough. Its logical clock starts again after a restart of all servers, while the agents still
@@ -36,18 +54,24 @@ impl ClusterView {
 
     /// The servers in the local Serf member list, each with the time since its entry last changed.
     pub fn serf_members(&self, now: Moment) -> Vec<SerfMember> {
-        let pod_ip = |member: &SerfMember| {
-            let ip = self.current_ip(&member.name).filter(|ip| *ip != member.ip)?;
-            (self.advertised_address(&member.name)?.ip() == member.ip).then_some(ip)
-        };
         self.serf_members
             .values()
             .map(|tracked| SerfMember {
                 seen_for: Some(millis(now.since(tracked.since))),
-                pod_ip: pod_ip(&tracked.member),
+                pod_ip: self.pod_ip_behind(&tracked.member),
                 ..tracked.member.clone()
             })
             .collect()
+    }
+
+    /// The IP of the member's pod, if Serf lists the member at another IP that it advertises, such as a Service's.
+    ///
+    /// The sidecar needs the pod's IP to reach the member's wrapper, because a Service may not forward that port.
+    fn pod_ip_behind(&self, member: &SerfMember) -> Option<IpAddr> {
+        let pod_ip = self.current_ip(&member.name).filter(|ip| *ip != member.ip)?;
+        // If the member does not advertise the IP that Serf lists, the entry is merely outdated.
+        let advertises_listed_ip = self.advertised_address(&member.name)?.ip() == member.ip;
+        advertises_listed_ip.then_some(pod_ip)
     }
 
     pub(super) fn is_alive_in_local_serf(&self, node: &Name) -> bool {
@@ -90,9 +114,14 @@ impl ClusterView {
     ///
     /// That is the case after a pod was replaced without leaving Serf. A dkron that joins before the name is released
     /// can lose Serf's name conflict resolution, and then keeps running without Serf.
+    ///
+    /// Returns `None` once the wait for conflicts has [timed out](Self::has_conflict_wait_timed_out).
     pub fn name_conflict(&self) -> Option<IpAddr> {
         let now = self.now.at;
-        let local_ip = self.contestable_ip()?;
+        let local_ip = self.advertised_ip()?;
+        if self.has_conflict_wait_timed_out() {
+            return None;
+        }
         let reserves_name = |entry: &&TrackedMember| match entry.member.status {
             MemberStatus::Alive | MemberStatus::Leaving => true,
             MemberStatus::Failed => now.since(entry.since) < times::NAME_RELEASE_DELAY,
@@ -105,27 +134,40 @@ impl ClusterView {
             .find(|ip| *ip != local_ip)
     }
 
-    /// Returns the server that had this pod's IP before, if a peer's Serf has not yet noticed that it is gone. dkron would
-    /// learn that entry when it joins, dial itself in place of that server, and count its own vote twice.
+    /// Returns the server that had this pod's IP before, if a peer's Serf has not yet noticed that it is gone. dkron
+    /// would learn that entry when it joins, dial itself in place of that server, and count its own vote twice.
     /// A peer's Raft configuration can also [still have that server](Self::mistaken_for).
+    ///
+    /// Returns `None` once the wait for conflicts has [timed out](Self::has_conflict_wait_timed_out).
     pub fn address_conflict(&self) -> Option<&Name> {
-        let local_ip = self.contestable_ip()?;
+        let local_ip = self.advertised_ip()?;
+        if self.has_conflict_wait_timed_out() {
+            return None;
+        }
         let mut members = self.peers().filter_map(Peer::dkron).flat_map(|dkron| &dkron.members);
-        let is_listed = |member: &SerfMember| matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
-        // Servers can share the IP of a load balancer or a node.
-        let has_other_port = |member: &SerfMember| {
-            let other = self.peer(&member.name).and_then(Peer::advertised);
-            other.is_some_and(|other| other.ip() == local_ip && Some(other) != self.local.advertised)
-        };
-        let listed =
-            members.find(|it| it.ip == local_ip && it.name != self.local.node && is_listed(it) && !has_other_port(it));
-        listed.map(|it| &it.name).or_else(|| self.mistaken_for())
+        let previous_owner = members.find(|member| self.is_previous_owner(member, local_ip));
+        previous_owner.map(|member| &member.name).or_else(|| self.mistaken_for())
     }
 
-    /// This server's IP, for as long as the wrapper still waits for the peers' Serf to resolve a conflict.
-    fn contestable_ip(&self) -> Option<IpAddr> {
+    /// Whether this entry of a peer's Serf still shows another server at this server's IP, `local_ip`.
+    fn is_previous_owner(&self, member: &SerfMember, local_ip: IpAddr) -> bool {
+        let is_other_server_at_our_ip = member.ip == local_ip && member.name != self.local.node;
+        let seems_present = matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);
+        is_other_server_at_our_ip && seems_present && !self.shares_advertised_ip(&member.name, local_ip)
+    }
+
+    /// Whether the peer named `node` advertises `local_ip` too, but not the same RPC address (IP and port) as this
+    /// server. That is no conflict: servers can share the IP of a load balancer or a node, each with its own port.
+    fn shares_advertised_ip(&self, node: &Name, local_ip: IpAddr) -> bool {
+        let Some(peer_address) = self.peer(node).and_then(Peer::advertised) else { return false };
+        peer_address.ip() == local_ip && Some(peer_address) != self.local.advertised
+    }
+
+    /// Whether the wrapper has run for `times::NAME_CONFLICT_TIMEOUT`. From then on it ignores conflicts over its name
+    /// or address, because a peer with a broken Serf would never resolve them.
+    fn has_conflict_wait_timed_out(&self) -> bool {
         let waited = self.now.at.since(self.wrapper_started.unwrap_or(self.now.at));
-        self.advertised_ip().filter(|_| waited < times::NAME_CONFLICT_TIMEOUT)
+        waited >= times::NAME_CONFLICT_TIMEOUT
     }
 
     /// Whether the other servers do not see this server as alive in Serf.
@@ -149,13 +191,29 @@ impl ClusterView {
     }
 
     /// Whether a server leads, and every serving peer has reason to count itself as [unseen](Self::is_unseen).
+    ///
+    /// The cause is then more likely a setting or the network than a fault of this server's dkron.
     pub fn are_peers_unseen(&self) -> bool {
-        let views = || self.peers().filter_map(Peer::dkron).chain(&self.local_dkron);
-        let is_seen = |peer: &Peer| {
-            let leads = peer.dkron().is_some_and(|dkron| dkron.is_leader);
-            views().any(|view| view.is_leader != leads && sees_alive(view, peer))
+        let has_leader = self.dkron_views().any(|view| view.is_leader);
+        has_leader && self.serving_peers().all(|peer| self.is_peer_unseen(peer))
+    }
+
+    /// Whether a serving peer is unseen, given that a server leads. A follower is unseen if no leader sees it alive,
+    /// and a leader is unseen if no follower does.
+    fn is_peer_unseen(&self, peer: &Peer) -> bool {
+        let peer_leads = peer.dkron().is_some_and(|dkron| dkron.is_leader);
+        let mut views_that_see_peer = self.dkron_views().filter(|view| sees_alive(view, peer));
+        let is_seen = if peer_leads {
+            views_that_see_peer.any(|view| !view.is_leader)
+        } else {
+            views_that_see_peer.any(|view| view.is_leader)
         };
-        views().any(|view| view.is_leader) && !self.serving_peers().any(is_seen)
+        !is_seen
+    }
+
+    /// What each dkron reports whose API answers, including the local one.
+    fn dkron_views(&self) -> impl Iterator<Item = &DkronView> {
+        self.peers().filter_map(Peer::dkron).chain(&self.local_dkron)
     }
 
     /// Whether the other servers check this server's Serf member list to learn if they are missing from Serf (see

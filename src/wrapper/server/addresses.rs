@@ -8,7 +8,7 @@
 //! others before dkron starts. It never changes who votes: only a Raft leader does that.
 //!
 //! A member can also lose its address to a peer while this server runs. If there is no leader to correct that, the peer
-//! waits, and this server restarts dkron for another edit.
+//! waits, and this server restarts dkron to replace the address.
 
 use std::net::SocketAddr;
 
@@ -50,8 +50,10 @@ impl StateMachine {
         members.iter().zip(1..=u8::MAX).map(replace).collect()
     }
 
-    /// The other members that this server would dial at an untrusted address, if the edit has failed. Without a readable
-    /// configuration, the marker file says which those are. With a leader there are none: only joining it can correct them.
+    /// The other members that this server would dial at an untrusted address, if replacing the addresses has failed.
+    ///
+    /// `stored` is the Raft configuration on the disk. If that was unreadable, the marker file stands in for it. With a
+    /// leader the result is empty, because only joining that leader can correct the addresses.
     pub fn untrusted_members(&self, stored: Option<Vec<RaftServer>>) -> Vec<RaftServer> {
         if self.view.leader().is_some() {
             return Vec::new();
@@ -118,8 +120,8 @@ impl ClusterView {
     }
 }
 
-/// The other member that `servers` lists at the address of `node`, if counting that node's vote twice could fake a majority. Of
-/// up to three members, a candidate and one other are a real majority.
+/// The other member that `servers` lists at the address of `node`, if counting that node's vote twice could fake a
+/// majority. Of up to three members, a candidate and one other are a real majority.
 fn find_double<'a>(servers: &'a [RaftServer], node: &Name, address: SocketAddr) -> Option<&'a Name> {
     let other = servers.iter().find(|member| member.id != *node && member.address.parse() == Ok(address))?;
     (servers.len() > 3).then_some(&other.id)

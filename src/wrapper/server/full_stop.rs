@@ -1,9 +1,10 @@
 //! The shutdown when no server will remain: a single server restarts, all servers stop together, or there is no quorum.
 //!
-//! The leader stops first. If it will be replaced, it keeps scheduling until the runs that were in progress at SIGTERM
-//! have ended. Its sidecar may [delay the leave](LeaveRequest) too. Its `/v1/leave` then stops the scheduler, and waits for the remaining runs before it stops Raft.
-//! Meanwhile the followers keep running, so that there is a quorum to record the results. The followers then exit before
-//! they can elect a new leader, so no voter is removed from the Raft configuration.
+//! 1. If the leader will be replaced, it keeps scheduling until the runs that were in progress at SIGTERM have ended.
+//!    Its sidecar may [delay the leave](LeaveRequest) too.
+//! 2. The leader calls `/v1/leave`, which stops the scheduler, and waits for the remaining runs before it stops Raft.
+//!    Meanwhile the followers keep running, so that there is a quorum to record the results.
+//! 3. The followers exit before they can elect a new leader, so no voter is removed from the Raft configuration.
 
 use std::time::Duration;
 

@@ -84,19 +84,25 @@ impl ClusterView {
         LeaveImpact::BreaksQuorum { remaining, required: majority(voters) }
     }
 
-    /// Decides whether this server can leave while its dkron knows no leader, and so no authoritative Raft configuration.
+    /// Decides whether this server can leave while its dkron knows no leader, and so no authoritative Raft
+    /// configuration.
+    ///
     /// It must stay for the election if the last leader has just re-added it to Raft, or if its own or any peer's
-    /// configuration lists it and has no working majority without it. Its own is outdated if a majority of the servers
-    /// have a leader without it, for example because it has restarted in another region.
+    /// configuration lists it and has no working majority without it.
     fn leave_impact_without_leader(&self, local_configuration: &[RaftServer], was_readded: bool) -> LeaveImpact {
         if was_readded {
             return LeaveImpact::BreaksQuorum { remaining: 0, required: 1 };
         }
         let staying = || self.peers().filter(|peer| !self.is_stopping(peer));
         let has_leader = |peer: &&Peer| peer.dkron().is_some_and(|dkron| dkron.leader.is_some());
-        let leader = staying().filter_map(Peer::dkron).find(|dkron| dkron.is_leader).and_then(|it| it.leader.as_ref());
+        let leading_dkron = staying().filter_map(Peer::dkron).find(|dkron| dkron.is_leader);
+        let leader = leading_dkron.and_then(|dkron| dkron.leader.as_ref());
         let followers = || staying().filter(|peer| leader.is_some_and(|leader| peer.follows(leader)));
-        let own = (!self.is_member_majority(staying().filter(has_leader))).then_some(local_configuration);
+
+        // This server's own configuration is outdated if a majority of the servers have a leader without it, for
+        // example because it has restarted in another region.
+        let is_own_outdated = self.is_member_majority(staying().filter(has_leader));
+        let own = if is_own_outdated { None } else { Some(local_configuration) };
         let configurations = self.peers().filter_map(Peer::raft_configuration).chain(own);
         let mut with_local = configurations.filter(|servers| contains_server(servers, &self.local.node));
         let lacks_quorum = |servers: &[RaftServer]| {
@@ -128,21 +134,24 @@ impl ClusterView {
         peers.filter(|peer| contains_server(members, peer.node())).count() >= majority(members.len())
     }
 
-    /// If a scale-down has left too few voters with Raft state for a quorum, returns the scale-up that brings all of them back. A smaller
-    /// one could leave out the only voter that has the latest entries.
+    /// If a scale-down has left too few voters with Raft state for a quorum, returns the scale-up that brings all of
+    /// them back. A smaller one could leave out the only voter that has the latest entries.
     pub fn scale_up_for_quorum(&self) -> Option<ScaleUp> {
         let (desired, members) = (self.fresh_desired()?, &self.marker.members);
         let scaled_away = members.iter().filter(|member| self.is_scaled_away(&member.id));
-        let missing = scaled_away.filter_map(|member| ordinal(&member.id)).filter(|it| *it >= desired.ordinals().end);
+        // More replicas only bring back the ordinals above the StatefulSet's current range.
+        let missing_ordinals =
+            scaled_away.filter_map(|member| ordinal(&member.id)).filter(|number| *number >= desired.ordinals().end);
         let empty = members.iter().filter(|member| self.peer(&member.id).is_some_and(Peer::is_waiting_with_empty_disk));
-        if members.len().saturating_sub(missing.clone().count() + empty.count()) >= majority(members.len()) {
+        let voters_with_state = members.len().saturating_sub(missing_ordinals.clone().count() + empty.count());
+        if voters_with_state >= majority(members.len()) {
             return None;
         }
         Some(ScaleUp {
             namespace: self.local.namespace.clone(),
             set: set_name(&self.local.pod)?.into(),
             current: desired.replicas,
-            required: (missing.max()? - desired.ordinals_start).saturating_add(1),
+            required: (missing_ordinals.max()? - desired.ordinals_start).saturating_add(1),
         })
     }
 
@@ -161,8 +170,8 @@ impl ClusterView {
     ///
     /// A server with an empty log votes for any candidate, even one that lacks committed entries. To limit that risk,
     /// every member and every server within the StatefulSet's replicas must be reachable, and every member with Raft
-    /// state must already be running. Also, only as many servers with empty disks start as are missing for a quorum, the lowest ordinals
-    /// first.
+    /// state must already be running. Also, only as many servers with empty disks start as are missing for a
+    /// quorum, the lowest ordinals first.
     pub fn is_empty_vote_needed(&self) -> bool {
         let all_desired_are_reachable =
             self.peers().filter(|peer| self.is_desired(&peer.name.pod)).all(Peer::is_reachable);

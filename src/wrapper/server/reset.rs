@@ -70,12 +70,13 @@ impl ClusterView {
         wait.is_state_corrupt.then_some(StateFault::Corrupt).or(merged)
     }
 
-    /// Whether another server leads, and the peers that follow it are a majority of its Raft configuration.
+    /// Whether another server leads, and the peers that follow it and are not stopping are a majority of its Raft
+    /// configuration.
     pub fn has_quorum_elsewhere(&self) -> bool {
         self.has_quorum_among(|peer| !self.is_stopping(peer))
     }
 
-    /// The same, counting only the peers that `counts` accepts.
+    /// Like [`Self::has_quorum_elsewhere`], but counts exactly the peers that `counts` accepts.
     pub fn has_quorum_among(&self, counts: impl Fn(&Peer) -> bool) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(configuration) = self.leader_configuration() else { return false };

@@ -11,6 +11,7 @@
 //! If there is a leader, Raft state with a fault is discarded (see `reset`).
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::action::{Action, DiskPreparation, Launch};
 use super::cluster_view::{ClusterView, Peer, ordinal};
@@ -48,6 +49,7 @@ impl StateMachine {
         }
     }
 
+    /// Decides whether the Raft state on the disk is kept, updates the marker file to match, and starts dkron.
     fn start_dkron(&mut self, mode: StartMode) {
         // If this server asked the leader to remove its old Raft entry, that justifies discarding the local Raft state
         // only if the removal succeeded. A leader that could not remove this server may have lost its quorum, and may
@@ -141,21 +143,7 @@ impl ClusterView {
         if let Some(leader) = self.leader().filter(|leader| leader.name != self.local.node) {
             return self.join_leader(&leader.name, wait);
         }
-
-        // If no peer's dkron API answers, wait briefly before starting dkron, so that Kubernetes can report peers that
-        // were added or have a new IP. A dkron 3 server whose own IP has changed also waits for the other members, so
-        // that its first start can already use their new IPs.
-        let awaits_addresses = self.has_raft_state()
-            && self.has_stale_raft_address()
-            && self.marker.members.iter().any(|member| self.current_ip(&member.id).is_none());
-        let lacks_information = awaits_addresses || !self.has_polled_all_since_published();
-        // A kubelet can take seconds to publish an IP. Servers that start before then would each join no peer.
-        let awaits_publication = self.has_raft_state()
-            && self.fresh_desired().is_some()
-            && !self.has_polled_all_since_published()
-            && self.peers().any(|peer| !peer.is_reachable());
-        let limit = if awaits_publication { times::STARTUP_TIMEOUT } else { times::DESIRED_STATE_TIMEOUT };
-        if !self.has_serving_peer() && lacks_information && waited < limit {
+        if self.awaits_peer_addresses(waited) {
             return StartupDecision::WaitSilently;
         }
 
@@ -174,6 +162,26 @@ impl ClusterView {
             }
             decision => decision,
         }
+    }
+
+    /// Whether a start that has been delayed for `waited` should wait longer to learn the peers' addresses.
+    ///
+    /// If no peer's dkron API answers, the start waits briefly, so that Kubernetes can report peers that were added or
+    /// have a new IP.
+    fn awaits_peer_addresses(&self, waited: Duration) -> bool {
+        // A dkron 3 server whose own IP has changed also waits for the other members, so that its first start can
+        // already use their new IPs.
+        let awaits_addresses = self.has_raft_state()
+            && self.has_stale_raft_address()
+            && self.marker.members.iter().any(|member| self.current_ip(&member.id).is_none());
+        let lacks_information = awaits_addresses || !self.has_polled_all_since_published();
+        // A kubelet can take seconds to publish an IP. Servers that start before then would each join no peer.
+        let awaits_publication = self.has_raft_state()
+            && self.fresh_desired().is_some()
+            && !self.has_polled_all_since_published()
+            && self.peers().any(|peer| !peer.is_reachable());
+        let limit = if awaits_publication { times::STARTUP_TIMEOUT } else { times::DESIRED_STATE_TIMEOUT };
+        !self.has_serving_peer() && lacks_information && waited < limit
     }
 
     /// Decides the startup when another server is the leader.

@@ -138,6 +138,7 @@ impl StateMachine {
         transfer.election = None;
         transfer.followers = self.view.transfer_targets(false);
         if transfer.followers.is_empty() {
+            // A follower that is still applying its log would start no job, so it only takes over when the time is up.
             transfer.followers = self.view.transfer_targets(true);
             if !transfer.followers.is_empty() && !out_of_time {
                 self.set_reason(Reason::WaitingForSuccessor);
@@ -151,9 +152,10 @@ impl StateMachine {
         }
         let timeout = if transfer.is_log_readable { times::LOG_PAUSE_TIMEOUT } else { times::LOG_READ_TIMEOUT };
         transfer.track_leader_log(leader, now.at);
-        // A failed attempt appends to the log, so a list of the runs from after the last append shows every retry.
+        // A failed job run appends to the log, so a list of the runs from after the last append shows every retry.
         let has_no_retry = transfer.pause.is_some_and(|pause| self.dkron.dispatches.has_no_retry_since(pause.since));
-        if (transfer.is_good_moment(leader, now.at) && has_no_retry) || waited >= timeout || out_of_time {
+        let is_leader_idle = transfer.is_good_moment(leader, now.at) && has_no_retry;
+        if is_leader_idle || waited >= timeout || out_of_time {
             transfer.rounds += 1;
             transfer.voters = self.view.raft.as_ref().map_or(0, |raft| raft.servers.len());
             transfer.targets.clone_from(&transfer.followers);
@@ -243,11 +245,14 @@ impl ClusterView {
     /// The Raft addresses of the followers that may take over leadership, the preferred one first. Followers that are
     /// still applying their log are listed only if `are_replaying` is true, and all others only if it is false.
     ///
-    /// Terminating servers come late, and those that could not dispatch runs last.
+    /// The order of preference is, most important first:
     ///
-    /// A rolling update replaces the pods from the highest ordinal down, so a higher
-    /// ordinal than this server's comes first, if its log is known to be applied. Of the followers whose wrapper cannot
-    /// tell, the one that has had the most time comes first.
+    /// 1. The follower is not known to be unable to dispatch runs.
+    /// 2. It is not terminating.
+    /// 3. It has a higher ordinal than this server, and is known to have applied its log. A rolling update replaces the
+    ///    pods from the highest ordinal down, so it will not stop that follower again.
+    /// 4. It has applied its log or, if its wrapper cannot tell, has had the most time to do so.
+    /// 5. It has the lowest ordinal.
     fn transfer_targets(&self, are_replaying: bool) -> Vec<SocketAddr> {
         let log_applied = |peer: &Peer| peer.state().and_then(|state| state.log_applied);
         let is_replaced = |peer: &Peer| !self.has_lower_ordinal(peer) && log_applied(peer) == Some(true);

@@ -53,7 +53,8 @@ impl ClusterView {
         (self.now.at.since(snapshot.written_at) < times::DESIRED_STATE_MAX_AGE).then_some(&snapshot.desired)
     }
 
-    /// The report may be old, because this matters when the sidecar is dead.
+    /// Whether the sidecar's latest report (`desired.json`) says that the job backup is off. A stale report counts too,
+    /// because the answer matters when the sidecar is dead.
     pub fn is_backup_off(&self) -> bool {
         self.desired.as_ref().is_some_and(|snapshot| snapshot.desired.backup_off)
     }

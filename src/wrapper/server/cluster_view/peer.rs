@@ -208,18 +208,8 @@ impl ClusterView {
     /// Kubernetes reports that the pod has this IP.
     fn verify_response(&self, pod: &Name, poll: AddressPoll) -> Option<PeerResponse> {
         let ip = poll.ip;
-        let mut direct_dkron = poll.dkron;
-        let Some(mut state) = poll.wrapper else {
-            let is_verified = direct_dkron.is_some() && self.pod_ip(pod) == Some(ip);
-            let own_ip = direct_dkron.as_ref().and_then(|dkron| dkron.own_ip(pod));
-            let ip = gossip_ip(ip, own_ip);
-            let port = self.local.advertised.map_or(self.local.rpc_port, |address| address.port());
-            let advertised = own_ip.filter(|own| *own != ip).map(|own| SocketAddr::new(own, port));
-            if let Some((dkron, advertised)) = direct_dkron.as_mut().zip(advertised) {
-                dkron.name_itself(pod, advertised);
-            }
-            return is_verified.then_some(PeerResponse { ip, advertised, state: None, dkron: direct_dkron });
-        };
+        let direct_dkron = poll.dkron;
+        let Some(mut state) = poll.wrapper else { return self.verify_uninjected_response(pod, ip, direct_dkron) };
         if state.pod != *pod || state.namespace != self.local.namespace || state.cluster != self.local.cluster {
             return None;
         }
@@ -234,6 +224,26 @@ impl ClusterView {
             ..DkronView::default()
         });
         Some(PeerResponse { ip: gossip_ip(ip, state.ip), advertised: state.advertised, state: Some(state), dkron })
+    }
+
+    /// Accepts the response of a dkron without a wrapper, if Kubernetes reports that `pod` has the IP that was polled.
+    fn verify_uninjected_response(
+        &self,
+        pod: &Name,
+        polled_ip: IpAddr,
+        mut dkron: Option<DkronView>,
+    ) -> Option<PeerResponse> {
+        let is_verified = dkron.is_some() && self.pod_ip(pod) == Some(polled_ip);
+        // No wrapper reports what this peer advertises. So take the IP from the peer's own Serf entry, and assume that
+        // the port is the same as this server's.
+        let serf_ip = dkron.as_ref().and_then(|dkron| dkron.own_ip(pod));
+        let ip = gossip_ip(polled_ip, serf_ip);
+        let port = self.local.advertised.map_or(self.local.rpc_port, |address| address.port());
+        let advertised = serf_ip.filter(|serf_ip| *serf_ip != ip).map(|serf_ip| SocketAddr::new(serf_ip, port));
+        if let Some((dkron, advertised)) = dkron.as_mut().zip(advertised) {
+            dkron.name_itself(pod, advertised);
+        }
+        is_verified.then_some(PeerResponse { ip, advertised, state: None, dkron })
     }
 
     /// The values for dkron's `--join`: the IPs of the peers whose dkron API currently answers.
@@ -266,6 +276,7 @@ impl ClusterView {
         })
     }
 
+    /// Whether the peer's wrapper reports the same dkron node name as this server has.
     pub fn is_namesake(&self, peer: &Peer) -> bool {
         peer.state().is_some_and(|state| state.node == self.local.node)
     }

@@ -1,7 +1,7 @@
 //! An in-memory list of the StatefulSets, the opted-in namespaces and the injected pods, kept up to date by watches.
 //!
-//! Admission requests look them up here, so only the opt-in of a namespace calls the API server. Memory use grows with the number
-//! of those, not with the number of other pods or namespaces.
+//! Admission requests look them up here, so only the opt-in of a namespace calls the API server. Memory use grows with
+//! the number of those, not with the number of other pods or namespaces. A *plain* pod is one that is not injected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,18 +38,21 @@ const POD_LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The field selector for pods that have not ended.
 const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
-/// More requests do not wait, so that pods with made-up owners cannot hold up others.
+/// How many requests may wait at once, for a StatefulSet or for a list of pods. Further requests do not wait, so that
+/// pods with made-up owners cannot hold up others.
 const MAX_WAITING_REQUESTS: usize = 16;
 
+/// Answers the injection engine's questions about other objects than the one that is being admitted.
 #[derive(Clone)]
 pub struct ClusterCache {
     /// `None` unless the webhook may list pods.
     client: Option<Client>,
     sets: Cache<KnownSet>,
-    /// It never syncs unless [`Self::with_namespaces`] is called.
+    /// The opted-in namespaces. This cache never syncs unless [`Self::with_namespaces`] is called.
     opted_in: Cache<()>,
-    /// The same holds for it.
+    /// The injected pods that have not ended. This cache never syncs unless [`Self::with_namespaces`] is called.
     pods: Cache<KnownPod>,
+    /// Each request that waits holds one of these `MAX_WAITING_REQUESTS` permits.
     waiting: Arc<Semaphore>,
 }
 
@@ -116,6 +119,7 @@ impl ClusterLookup for ClusterCache {
     fn find_set(&self, namespace: &str, pod: &SetMember<'_>) -> Option<KnownSet> {
         let find = || self.sets.get(namespace, pod.set).filter(|set| set.has_member(pod));
         find().or_else(|| {
+            // The watch may be behind, so wait for it, unless the pod names no owner or too many requests are waiting.
             let _permit = self.waiting.try_acquire().ok().filter(|_| pod.set_uid.is_some())?;
             let deadline = Instant::now() + SET_TIMEOUT;
             block_in_place(|| {

@@ -67,6 +67,8 @@ impl Reviewer for Engine {
     fn review(&self, body: &[u8]) -> Result<ReviewResponse, ReviewError> {
         let malformed = |message: &str| ReviewError::Malformed(message.into());
         let text = std::str::from_utf8(body).map_err(|_| malformed("the body is not UTF-8"))?;
+        // Parsing is faster without `managedFields`. The original text is parsed instead if the shortened one is
+        // invalid, or if the object is a StatefulSet, whose `managedFields` show who chose its `podManagementPolicy`.
         let shortened = managed_fields::remove(text);
         let review = serde_json::from_str::<AdmissionReview<'_>>(&shortened).ok();
         let review = review.filter(|review| *review.request.kind.kind != *"StatefulSet");
@@ -146,6 +148,7 @@ fn handle_request(engine: &Engine, request: &AdmissionRequest<'_>, text: &str) -
     };
     let object = request.object.as_deref().ok_or_else(|| ReviewError::Malformed("request.object is missing".into()))?;
     let old = request.old_object.as_deref().filter(|_| operation == "UPDATE");
+    // For an update, parse the body again to get the complete JSON of the old and the new pod template.
     let update = old.map(|_| Raw(text).parse_or_default::<UpdateReview<'_>>().request);
     let templates = update.map(|update| (update.old.spec.template.0, update.new.spec.template.0));
     let Verdict { decision, warnings } =

@@ -209,7 +209,7 @@ impl<T: DkronTransport> Writer<'_, T> {
                 now if now.is_switched_off() && !Mark::of(&now).is_some_and(Mark::allows_pause) => return Ok(None),
                 _ => restore_mark::set_pauses(&current, Some(pauses)),
             },
-            // The job must still have its pause, and nobody may have enabled or disabled it since the listing.
+            // The job must still have its pause, and must not have been enabled or disabled since the listing.
             (Action::Resume, Some(current)) => match read(&current)? {
                 now if now.pause().is_some() && now.disabled == job.disabled => {
                     restore_mark::set_pauses(&current, None)

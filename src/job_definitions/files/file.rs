@@ -332,7 +332,7 @@ impl YamlNode {
     fn into_list_item(self) -> Item {
         match self {
             Self::One(item) => item,
-            // A list within the list is not a job. This stand-in makes `item_to_file_job` report that.
+            // A list within the list is not a job. This placeholder makes `item_to_file_job` report that.
             Self::List(_) => Item { line: UNKNOWN_LINE, value: json!([]) },
         }
     }

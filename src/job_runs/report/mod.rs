@@ -130,7 +130,7 @@ impl Report {
         }
     }
 
-    /// Begins the audit anew at `time`. The misses and the gaps are kept.
+    /// Begins the audit again at `time`. The misses and the gaps are kept.
     fn begin_at(&mut self, time: Timestamp, known_jobs: KnownJobs) {
         self.checked_since = time;
         self.checked_until = time;

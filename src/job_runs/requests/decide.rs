@@ -33,8 +33,8 @@ impl<'a> JobMisses<'a> {
     /// Lists the jobs that a request has to answer for, in the order of their due times.
     pub fn list(report: &'a Report, since: Timestamp, until: Timestamp) -> Vec<Self> {
         let of_job = |misses: &'a [Miss]| {
-            // A miss is "made up unaided" if the job has started since, with no alert and no command. Nobody needs an
-            // answer about such a miss.
+            // A miss is "made up unaided" if the job has started since, with no alert and no command. No command
+            // has to answer for such a miss.
             let relevant = || misses.iter().filter(|miss| miss.first_due <= until && !miss.was_made_up_unaided());
             let is_in_range = relevant().any(|miss| miss.last_due >= since);
             // A run can be older than `since`, and still be the reason for the alert.

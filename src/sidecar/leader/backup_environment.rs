@@ -105,7 +105,7 @@ impl<'a> PodEnvironment<'a> {
         let mut nodes: BTreeMap<_, _> =
             stays.into_values().map(|stay| (stay.node.clone(), stay.tags.clone())).collect();
         nodes.extend(Dkron(self).members().await.ok()?.into_iter().map(|member| (member.name, member.tags)));
-        // An agent without a known pod gets a stand-in, with just enough to reach its wrapper.
+        // An agent without a known pod gets a placeholder, with just enough to reach its wrapper.
         let to_pod = |(name, tags): (String, Tags)| {
             let ip = tags.rpc_address().map(|address| address.ip()).filter(|_| !tags.is_server())?;
             let wrapper_port = Some(self.context.config.wrapper_port);

@@ -174,7 +174,7 @@ impl<'a> JobReader<'a> {
         let _ = timeout(skippable, self.context.wait_until_terminating()).await;
     }
 
-    /// Reads the jobs for whoever needs them now, and runs the backup. Returns the delay before the next round.
+    /// Reads the jobs for the tasks that need them now, and runs the backup. Returns the delay before the next round.
     async fn run_round(&mut self, backup: &mut Backup<'_>, is_last: bool) -> Duration {
         let (timing, began_at) = (self.context.config.timing, Instant::now());
         let Some(snapshot) = self.context.snapshots.borrow().clone() else {

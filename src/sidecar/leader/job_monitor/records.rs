@@ -138,7 +138,7 @@ impl Environment for Records<'_> {
             drop(turn);
             let result = tokio::select! {
                 result = async { if let Some(result) = early_result { result } else { run.await } } => result,
-                // Nobody waits for the answer any more, and the request has had time to reach dkron.
+                // The caller no longer waits for the answer, and the request has had time to reach dkron.
                 _ = async { tokio::join!(answer.closed(), sleep(MIN_RUN_REQUEST_TIME)) } => return,
             };
             let _ = match result {

@@ -1,7 +1,7 @@
 //! Inserts a setting into the text of dkron's configuration file, and preserves every byte of the original.
 //! Does no I/O.
 //!
-//! The file is not written anew from its parsed form, which could change how dkron reads a value. Instead, a few
+//! The file is not regenerated from its parsed form, which could change how dkron reads a value. Instead, a few
 //! insertions are tried, and the first after which the file parses to the expected settings is used.
 
 use serde_json::{Map, Value};

@@ -55,14 +55,13 @@ release_run() {
   test_lone_scenarios
 }
 
-# Each of these has a cluster to itself, and four of them leave half of two processors idle.
+# Each of these has a cluster to itself, and three of them leave most of two processors idle.
 test_lone_scenarios() {
   local -x DKRON_HA_BATCH=alone
   in_background target/ci/wrappers.out run_steps wrapper
-  DKRON_HA_SHARD=2/3 in_background target/ci/second_cluster.out run_steps cluster
-  DKRON_HA_SHARD=3/3 in_background target/ci/third_cluster.out run_steps cluster
-  DKRON_HA_SHARD=1/3 run_steps cluster
-  wait_for_background target/ci/{wrappers,second_cluster,third_cluster}.out
+  DKRON_HA_SHARD=2/2 in_background target/ci/second_cluster.out run_steps cluster
+  DKRON_HA_SHARD=1/2 run_steps cluster
+  wait_for_background target/ci/wrappers.out target/ci/second_cluster.out
 }
 
 figures_run() {

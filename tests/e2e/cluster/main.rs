@@ -52,7 +52,7 @@ use crate::suite::Suite;
 const UP_FLAG: &str = "--up";
 
 /// With more scenarios at once, dkron leaders starve on a machine with two cores.
-const SHARED_THREADS: usize = 8;
+const SHARED_THREADS: usize = 7;
 
 fn main() -> ExitCode {
     if let Some(exit_code) = kill_with_parent::exec_if_launcher() {

@@ -67,6 +67,9 @@ pub enum Effect {
     SignalDkron(DkronPid, Signal),
     /// Pass on a signal that the container has received.
     SignalCommand(Pid, Signal),
+    /// Suspend a script that only waits for dkron, so that it cannot exit before it has the stop signal.
+    SuspendScript(Pid),
+    ResumeScript(Pid),
     /// Kill dkron together with its plugins and jobs. The leader takes those runs for ended, and may start the next.
     KillDkron(DkronPid),
     /// Kill a plugin that has lost its dkron, together with its jobs.
@@ -118,9 +121,17 @@ pub enum DkronState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CommandState {
     Running,
+    /// The command is a script with a trap, and is suspended until its stop signal is due.
+    Suspended,
     /// The command has the container's stop signal, or needs none because it is dkron.
     Signalled,
     Exited(Exit),
+}
+
+impl CommandState {
+    fn lacks_stop_signal(self) -> bool {
+        matches!(self, Self::Running | Self::Suspended)
+    }
 }
 
 /// The state of one run of the container's command.
@@ -217,7 +228,7 @@ impl Tracker {
             self.dkron = DkronState::Gone { since: Moment::default(), command_only_waited: false };
         }
         // The command comes first. A script that waits for dkron would otherwise exit with it, before its trap has run.
-        let mut effects = Vec::from_iter(self.pass_on_stop(reading));
+        let mut effects = self.pass_on_stop(reading);
         if let Some(dkron) = dkron {
             let is_kill = signal == Signal::KILL;
             effects.push(if is_kill { Effect::KillDkron(dkron) } else { Effect::SignalDkron(dkron, signal) });
@@ -278,7 +289,7 @@ impl Tracker {
     /// Returns what the caller must watch for. Call this after each decision, with the same reading.
     pub fn awaited(&self, reading: Reading<'_>) -> Awaited {
         let Reading { table, now, .. } = reading;
-        let pending_stop = reading.stop.filter(|_| self.command == CommandState::Running);
+        let pending_stop = reading.stop.filter(|_| self.command.lacks_stop_signal());
         let mut exits = Vec::from_iter(self.dkron().map(DkronPid::id));
         let mut deadlines = Vec::from_iter(pending_stop.map(StopRequest::deadline));
         let (mut last_connection, mut new_dkron) = (false, false);
@@ -358,20 +369,39 @@ impl Tracker {
     }
 
     /// Gives the command the container's stop signal, once, if that is due.
-    fn pass_on_stop(&mut self, reading: Reading<'_>) -> Option<Effect> {
-        let table = reading.table;
-        let stop = reading.stop.filter(|_| self.command == CommandState::Running)?;
-        let receiver = table.signal_receiver(self.process.pid)?;
+    fn pass_on_stop(&mut self, reading: Reading<'_>) -> Vec<Effect> {
+        let (table, command) = (reading.table, self.process.pid);
+        let Some(stop) = reading.stop.filter(|_| self.command.lacks_stop_signal()) else { return Vec::new() };
+        let Some(receiver) = table.signal_receiver(command) else { return Vec::new() };
         let is_command_dkron = self.dkron().map(DkronPid::id) == Some(receiver.id);
         if is_command_dkron {
             self.command = CommandState::Signalled;
-            return None;
+            return Vec::new();
         }
-        if !self.is_stop_due(stop, reading) {
-            return None;
+        let is_suspended = self.command == CommandState::Suspended;
+        if self.is_stop_due(stop, reading) {
+            self.command = CommandState::Signalled;
+            if is_suspended {
+                // An init program might pass the signal on only after the script has resumed.
+                return vec![
+                    Effect::SignalCommand(receiver.id.pid, stop.signal),
+                    Effect::ResumeScript(receiver.id.pid),
+                ];
+            }
+            return vec![Effect::SignalCommand(command, stop.signal)];
         }
-        self.command = CommandState::Signalled;
-        Some(Effect::SignalCommand(self.process.pid, stop.signal))
+        // dkron may exit at any moment from now on. A script would exit with it, and its trap would never run.
+        if !is_suspended && self.is_waiting_script(table) && table.has_handler(command, stop.signal) {
+            self.command = CommandState::Suspended;
+            return vec![Effect::SuspendScript(receiver.id.pid)];
+        }
+        Vec::new()
+    }
+
+    /// Whether the command is a script that does nothing but wait for a dkron that the wrapper has signalled.
+    fn is_waiting_script(&self, table: &ProcessTable) -> bool {
+        matches!(self.dkron, DkronState::Signalled { command_only_waits: true, .. })
+            && !table.all().any(Process::is_supervisor)
     }
 
     /// Whether the time has come to signal a command that is not dkron itself.
@@ -390,8 +420,8 @@ impl Tracker {
             }
             // The run that delays an agent's exit is a connected one, so an idle agent has also left. A server's HTTP
             // jobs cannot be seen, so an application or a supervisor has to wait for its exit.
-            DkronState::Signalled { dkron, command_only_waits } => {
-                let is_script = command_only_waits && !table.all().any(Process::is_supervisor);
+            DkronState::Signalled { dkron, .. } => {
+                let is_script = self.is_waiting_script(table);
                 let is_idle =
                     table.jobs(dkron).next().is_none() && reading.connected_runs.map_or(is_script, |runs| runs == 0);
                 has_handler && (is_idle || is_out_of_time)

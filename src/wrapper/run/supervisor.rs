@@ -384,6 +384,8 @@ impl Command {
                 }
                 send(command, signal);
             }
+            Effect::SuspendScript(script) => send(script, Signal::STOP),
+            Effect::ResumeScript(script) => send(script, Signal::CONT),
             Effect::Report(change) => {
                 if matches!(change, ProcessChange::Exited(_)) {
                     self.tracker = None;

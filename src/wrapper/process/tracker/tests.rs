@@ -1,7 +1,8 @@
 //! Tests the signals and reports for sequences of process tables. The command is PID 2, and its first dkron PID 3.
 
 use super::Effect::{
-    ExitContainer, FollowExit, KillDkron, KillPlugin, KillRemains, Report, SignalCommand, SignalDkron,
+    ExitContainer, FollowExit, KillDkron, KillPlugin, KillRemains, Report, ResumeScript, SignalCommand, SignalDkron,
+    SuspendScript,
 };
 use super::*;
 use crate::wrapper::process::table::tests::{dkron, id, pid, table};
@@ -144,6 +145,21 @@ fn an_application_is_signalled_when_the_jobs_have_ended_or_the_time_is_up() {
         harness.second = second;
         assert_eq!(harness.observe(text).last(), Some(&stop_of_command()), "{text}");
         assert_eq!(harness.observe(text), [], "{text}");
+    }
+}
+
+#[test]
+fn a_script_with_a_trap_cannot_exit_with_dkron_before_it_has_its_signal() {
+    let job = "11 4 dkron shell, 12 11 sh +job";
+    for (command, script) in [("2 1 sh +traps", 2), ("2 1 tini, 3 2 sh +traps", 3)] {
+        let busy = &format!("{command}, 4 {script} dkron agent, {job}");
+        let mut harness = Harness::stopping(busy);
+        assert_eq!(harness.terminate(busy), [SuspendScript(pid(script)), SignalDkron(dkron(4), Signal::TERM)]);
+        assert_eq!(harness.observe(busy), []);
+        assert_eq!(
+            harness.observe(command),
+            [GONE, SignalCommand(pid(script), Signal::INT), ResumeScript(pid(script))]
+        );
     }
 }
 

@@ -25,12 +25,16 @@ pub fn any_volume_has_raft_state() -> bool {
 fn lists_volume_with_raft_state(mount_table: &Path) -> bool {
     let Ok(table) = fs::read(mount_table) else { return true };
     let table = String::from_utf8_lossy(&table);
-    // The table writes a space in a path as an octal escape.
     let mount_points = table.lines().filter_map(|line| line.split(' ').nth(1));
-    let mount_points = mount_points.map(|path| PathBuf::from(path.replace(r"\040", " ")));
+    let mount_points = mount_points.map(unescape);
     let is_volume =
         |path: &PathBuf| path != Path::new("/") && !SYSTEM_DIRECTORIES.iter().any(|system| path.starts_with(system));
     mount_points.filter(is_volume).any(|path| has_raft_state(&path, MAX_DEPTH))
+}
+
+/// The mount table writes these four characters of a path as octal escapes.
+fn unescape(path: &str) -> PathBuf {
+    path.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", "\\").into()
 }
 
 fn has_raft_state(directory: &Path, depth: u32) -> bool {
@@ -56,11 +60,11 @@ mod tests {
     }
 
     #[test]
-    fn finds_a_volume_whose_path_has_a_space() {
+    fn finds_a_volume_whose_path_has_escapes() {
         let root = tempfile::tempdir().expect("a directory");
-        fs::create_dir_all(root.path().join("my data").join(RAFT_LOG)).expect("a log");
+        fs::create_dir_all(root.path().join("my data\t\n\\040").join(RAFT_LOG)).expect("a log");
         let table = root.path().join("mounts");
-        fs::write(&table, format!(r"disk {}/my\040data ext4", root.path().display())).expect("a table");
+        fs::write(&table, format!(r"disk {}/my\040data\011\012\134040 ext4", root.path().display())).expect("a table");
         assert!(lists_volume_with_raft_state(&table));
     }
 }

@@ -121,22 +121,20 @@ fn is_yaml(file: &str, text: &str) -> bool {
 
 /// Checks that `item` is an object with a name, and brings its fields into the form of [`Fields`].
 fn item_to_file_job(file: &str, Item { line, value }: Item) -> Result<FileJob, String> {
-    let Value::Object(mut fields) = value else { return Err(format!("the item at line {line} is not a job")) };
+    let place = if line == UNKNOWN_LINE { String::new() } else { format!(" at line {line}") };
+    let Value::Object(fields) = value else { return Err(format!("an item{place} is not a job")) };
     let mut lower_case_keys = BTreeSet::new();
     for key in fields.keys() {
         if !lower_case_keys.insert(key.to_lowercase()) {
-            return Err(format!(
-                "the job at line {line} has the key {} twice, in different case",
-                list_names([&**key])
-            ));
+            return Err(format!("a job{place} has the key {} twice, in different case", list_names([&**key])));
         }
     }
-    normalize_times(&mut fields);
     let set_fields = fields.into_iter().filter(|(_, value)| !value.is_null());
-    let fields = set_fields.map(|(key, value)| (key.to_lowercase(), value)).collect();
+    let mut fields = set_fields.map(|(key, value)| (key.to_lowercase(), value)).collect();
+    normalize_times(&mut fields);
     let job = FileJob { file: file.into(), line, fields };
     if job.text("name").is_empty() {
-        return Err(format!("the job at line {line} needs a name"));
+        return Err(format!("a job{place} needs a name"));
     }
     Ok(job)
 }
@@ -310,7 +308,7 @@ impl<'de> Visitor<'de> for UniqueKeys {
     }
 }
 
-/// The line of a YAML item without a name. Only the position of a name is recorded.
+/// The line of a YAML item that has no key. Only the positions of keys are recorded.
 const UNKNOWN_LINE: u64 = 0;
 
 /// A YAML document, or an element of a list in it.
@@ -370,14 +368,12 @@ impl<'de> Visitor<'de> for YamlVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<YamlNode, A::Error> {
         type TextMap = Option<BTreeMap<String, Option<String>>>;
         let (mut fields, mut line) = (Fields::new(), UNKNOWN_LINE);
-        while let Some(key) = map.next_key::<String>()? {
+        while let Some(Spanned { value: key, referenced, .. }) = map.next_key::<Spanned<String>>()? {
+            if line == UNKNOWN_LINE || key.eq_ignore_ascii_case("name") {
+                line = referenced.line();
+            }
             let kind = FIELDS.iter().find(|(known, _)| known.eq_ignore_ascii_case(&key)).map(|(_, kind)| *kind);
             let value = match kind {
-                _ if key.eq_ignore_ascii_case("name") => {
-                    let name = map.next_value::<Spanned<Option<String>>>()?;
-                    line = name.referenced.line();
-                    json!(name.value)
-                }
                 Some(Kind::Text) => json!(map.next_value::<Option<String>>()?),
                 Some(Kind::Texts) => json!(map.next_value::<Option<Vec<String>>>()?),
                 Some(Kind::TextMap) => json!(map.next_value::<TextMap>()?),
@@ -405,6 +401,13 @@ mod tests {
     }
 
     #[test]
+    fn the_case_of_a_key_does_not_affect_its_value() {
+        let fields =
+            |key| parse("a.yaml", &format!("name: 010\n{key}: 2027-01-09 10:00:00Z")).unwrap().remove(0).fields;
+        assert_eq!(json!(fields("Starts_At")), json!({"name": "010", "starts_at": "2027-01-09T10:00:00Z"}));
+    }
+
+    #[test]
     fn refuses_what_could_silently_lose_a_job_or_a_value() {
         for (file, text, cause) in [
             ("a.yaml", " \n", "is empty"),
@@ -412,6 +415,8 @@ mod tests {
             ("a.json", r#"{"name": "a", "Name": "b"}"#, "twice, in different case"),
             ("a.json", "// jobs\n[]", "not valid JSON"),
             ("a.json", "[{\"name\": \"a\"},\n{}]", "line 2 needs a name"),
+            ("a.yaml", "- name: a\n- schedule: '@daily'", "line 2 needs a name"),
+            ("a.yaml", "- {}", "a job needs a name"),
         ] {
             let error = parse(file, text).map(drop).unwrap_err();
             assert!(error.contains(cause), "{text}: {error}");

@@ -150,7 +150,7 @@ pub const ALL: &[Scenario] = &[
     scenario!(Default, opt_in_proofs::objects_to_workloads_without_a_pod),
     scenario!(Default, opt_in_proofs::objects_to_a_quota_without_room_for_all_secrets),
     scenario!(Default, opt_in_proofs::unknown_entry_point_is_refused_but_keeps_its_pods),
-    scenario!(Release, opt_in_proofs::corpus_is_objected_to_or_runs_as_before),
+    scenario!(Nightly, opt_in_proofs::corpus_is_objected_to_or_runs_as_before),
     scenario!(Release, agreement::every_part_finds_the_same_clusters),
     scenario!(Default, opt_out::label_stays_while_dkron_depends_on_it),
     scenario!(Default, opt_out::undoes_the_changes_to_the_spec),

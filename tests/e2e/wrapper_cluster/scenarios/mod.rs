@@ -77,8 +77,8 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Default, Shared, "all_at_once_deleted", all_at_once::deleted).timed(),
     Scenario::new(Default, Shared, "all_at_once_killed", all_at_once::killed).timed(),
     Scenario::new(Default, Shared, "all_at_once_disk_lost", all_at_once::scaled_with_one_disk_lost).timed(),
-    Scenario::new(Release, Shared, "all_at_once_disk_lost_v3", all_at_once::scaled_with_one_disk_lost_v3).timed(),
-    Scenario::new(Release, Shared, "all_at_once_scaled_v3", all_at_once::scaled_v3).timed(),
+    Scenario::new(Nightly, Shared, "all_at_once_disk_lost_v3", all_at_once::scaled_with_one_disk_lost_v3).timed(),
+    Scenario::new(Nightly, Shared, "all_at_once_scaled_v3", all_at_once::scaled_v3).timed(),
     Scenario::new(Release, Shared, "all_at_once_deleted_v3", all_at_once::deleted_v3).timed(),
     Scenario::new(Release, Shared, "all_at_once_late_addresses", all_at_once::addresses_published_late).timed(),
     Scenario::new(Default, Shared, "full_restart_stale_of_3", full_restart::stale_server_of_three),
@@ -89,7 +89,7 @@ const SCENARIOS: &[Scenario] = &[
     Scenario::new(Default, Shared, "full_restart_below_quorum", full_restart::scaled_below_quorum).timed(),
     Scenario::new(Release, Shared, "full_restart_no_volumes", full_restart::scaled_below_quorum_without_volumes)
         .timed(),
-    Scenario::new(Release, Shared, "full_restart_no_volumes_v3", full_restart::scaled_below_quorum_without_volumes_v3)
+    Scenario::new(Nightly, Shared, "full_restart_no_volumes_v3", full_restart::scaled_below_quorum_without_volumes_v3)
         .timed(),
     Scenario::new(Default, Shared, "kill_same_address", kill::with_the_same_address).timed(),
     Scenario::new(Default, Shared, "kill_needed_voter", kill::of_a_needed_voter).timed(),
@@ -129,11 +129,11 @@ const SCENARIOS: &[Scenario] = &[
 /// Scenarios that depend on real dkron's Serf, its database format or its snapshots.
 const REAL_DKRON_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Alone, "uncommitted_entries_new_addresses", uncommitted_entries::with_new_addresses).timed(),
-    Scenario::new(Release, Alone, "uncommitted_entries_scale_down", uncommitted_entries::with_a_scale_down),
-    Scenario::new(Release, Alone, "uncommitted_entries_v3", uncommitted_entries::with_dkron_3),
+    Scenario::new(Nightly, Alone, "uncommitted_entries_scale_down", uncommitted_entries::with_a_scale_down),
+    Scenario::new(Nightly, Alone, "uncommitted_entries_v3", uncommitted_entries::with_dkron_3),
     Scenario::new(Release, Alone, "stray_follower_while_the_network_stays_cut", stray_follower::network_stays_cut)
         .timed(),
-    Scenario::new(Release, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
+    Scenario::new(Nightly, Alone, "stray_follower_after_an_old_leave", stray_follower::old_leave_of_the_leader).timed(),
     Scenario::new(Nightly, Alone, "incidents_every_layout", start_styles::incidents::every_layout),
     Scenario::new(Release, Shared, "every_setting", start_styles::every_setting),
     Scenario::new(Nightly, Alone, "events_beside_plain_dkron", events::beside_plain_dkron).timed(),
@@ -158,7 +158,7 @@ const IPV6_SCENARIOS: &[Scenario] = &[
 /// Scenarios that count lost and duplicated job runs. Their jobs call `wget`. They run alone, because an election on an
 /// overloaded machine loses job results whatever the wrapper does.
 const JOB_RUN_SCENARIOS: &[Scenario] = &[
-    Scenario::new(Release, Alone, "job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
+    Scenario::new(Nightly, Alone, "job_runs_leader_with_children_to_start", job_runs::leader_with_children_to_start),
     Scenario::new(Release, Alone, "job_runs_dispatcher_restarts_first", job_runs::dispatcher_restarts_first),
     Scenario::new(Release, Alone, "job_runs_rolling_restart", job_runs::rolling_restart).timed(),
     Scenario::new(Release, Alone, "job_runs_last_server_with_a_long_run", job_runs::last_server_with_a_long_run)
@@ -169,7 +169,7 @@ const JOB_RUN_SCENARIOS: &[Scenario] = &[
     Scenario::new(Release, Alone, "job_runs_all_servers_together", job_runs::all_servers_together),
     Scenario::new(Default, Alone, "job_runs_leader_with_remote_runs", job_runs::leader_with_remote_runs).timed(),
     Scenario::new(Release, Alone, "job_runs_node_shutdown", job_runs::node_shutdown).timed(),
-    Scenario::new(Release, Alone, "job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history)
+    Scenario::new(Nightly, Alone, "job_runs_rolling_restart_with_a_history", job_runs::rolling_restart_with_a_history)
         .timed(),
 ];
 

@@ -42,33 +42,3 @@ pub fn describe_error(error: &anyhow::Error) -> String {
     }
     parts.join(": ")
 }
-
-/// Prints the output of a command whose exit code is a verdict. That code must not depend on whether the reader has
-/// closed the pipe.
-pub fn print_before_verdict(text: &str) -> io::Result<()> {
-    match io::stdout().write_all(text.as_bytes()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        result => result,
-    }
-}
-
-/// For a command that only prints: it is no error if the reader closes the pipe early, as `head` does. A broken
-/// connection to the API server stays an error, because the client's error only has the broken pipe as a cause.
-pub fn allow_closed_output(result: anyhow::Result<Exit>) -> anyhow::Result<Exit> {
-    let write_error = result.as_ref().err().and_then(|error| error.downcast_ref::<io::Error>());
-    if write_error.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe) { Ok(Exit::Success) } else { result }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_broken_connection_is_not_taken_for_a_closed_output() {
-        let broken_pipe = || io::Error::from(io::ErrorKind::BrokenPipe);
-        let output_error = anyhow::Error::from(broken_pipe()).context("printing");
-        assert_eq!(allow_closed_output(Err(output_error)).ok(), Some(Exit::Success));
-        let connection_error = kube::Error::Service(Box::new(broken_pipe()));
-        assert!(allow_closed_output(Err(connection_error.into())).is_err());
-    }
-}

@@ -14,7 +14,7 @@ mod terminal;
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -22,6 +22,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use commands::{certs, check, demo, explain, inject, jobs, manifests, opt_in_out, serve, sidecar, status, uninject};
 use exit::Exit;
+use terminal::output::stdout;
 
 const POD_COMMANDS: [&str; 2] = ["serve", "label"];
 
@@ -65,17 +66,6 @@ enum Command {
     },
 }
 
-impl Command {
-    fn changes_cluster(&self) -> bool {
-        match self {
-            Self::OptIn(_) | Self::OptOut(_) => true,
-            Self::Uninject(command) => command.changes_cluster(),
-            Self::Jobs(command) => command.changes_cluster(),
-            _ => false,
-        }
-    }
-}
-
 /// Returns the definition of all commands and flags. Shell completions are generated from it.
 pub fn command() -> clap::Command {
     Cli::command()
@@ -104,7 +94,6 @@ pub fn main() -> ExitCode {
     let matches =
         with_grouped_help(command()).bin_name(name).get_matches_from(move_command_first(std::env::args_os().collect()));
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let changes_cluster = cli.command.changes_cluster();
     let result = match cli.command {
         Command::Demo(command) => command.run(),
         Command::Inject(command) => command.run(),
@@ -121,8 +110,7 @@ pub fn main() -> ExitCode {
         Command::Label(command) => command.run(),
         Command::Certs(command) => command.run(),
     };
-    // A closed output can end a command halfway through its changes, which must not look like a success.
-    exit::report(if changes_cluster { result } else { exit::allow_closed_output(result) })
+    exit::report(result)
 }
 
 /// Lets the flags that select a cluster and a namespace precede the command, as kubectl does. They cannot be global flags
@@ -150,7 +138,7 @@ fn print_completion(shell: clap_complete::Shell) -> anyhow::Result<Exit> {
     // The bash script from `clap_complete` spells `dkron-ha` as both `dkron__subcmd__ha` and `dkron__ha` in its
     // identifiers, and the mismatch breaks the completion of flags. Use the second spelling everywhere.
     let script = String::from_utf8(script)?.replace("dkron__subcmd__ha", "dkron__ha");
-    io::stdout().write_all(script.as_bytes())?;
+    stdout().write_all(script.as_bytes())?;
     Ok(Exit::Success)
 }
 

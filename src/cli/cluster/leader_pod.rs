@@ -16,6 +16,7 @@ use kube::Client;
 use super::api_client::{PodProxy, list_in, list_servers};
 use super::observe_health::may_be_opted_in;
 use super::select::{default_candidates, find_clusters, select, strip_kind_prefix};
+use crate::cli::terminal::output::stderr;
 use crate::clusters::{NamespaceObjects, cluster_name};
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::label;
@@ -78,7 +79,7 @@ async fn ask(client: &Client, pod: &Pod) -> Option<bool> {
 /// # Errors
 /// Fails if standard error is closed.
 pub fn announce_cluster(client: &Client, leader: &Pod) -> io::Result<()> {
-    writeln!(io::stderr(), "Cluster: {}/{}", client.default_namespace(), cluster_name(leader).unwrap_or_default())
+    writeln!(stderr(), "Cluster: {}/{}", client.default_namespace(), cluster_name(leader).unwrap_or_default())
 }
 
 /// The name of a cluster, and the objects that were read to choose it.

@@ -1,12 +1,13 @@
 //! `dkron-ha certs`: generates certificates for development.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::Args;
 
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::stdout;
 use crate::pki::development;
 
 /// Generate TLS certificates for development
@@ -24,7 +25,7 @@ pub struct Certs {
 impl Certs {
     pub fn run(self) -> anyhow::Result<Exit> {
         let files = development::write(&self.directory, &self.hosts, SystemTime::now())?;
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         for file in [&files.ca, &files.chain, &files.key] {
             writeln!(out, "{}", file.display())?;
         }

@@ -1,11 +1,12 @@
 //! `dkron-ha explain`: prints what the manual says about an error code, the reason of an Event, or an alert.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::Context as _;
 use clap::Args;
 
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::stdout;
 use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::diagnostics;
 
@@ -32,7 +33,7 @@ pub struct Explain {
 
 impl Explain {
     pub fn run(self) -> anyhow::Result<Exit> {
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         let Some(code) = self.code else {
             diagnostics::ALL.iter().try_for_each(|code| writeln!(out, "{code}  {}", code.title()))?;
             diagnostics::RETIRED.iter().try_for_each(|number| writeln!(out, "DKHA-{number:03}  retired"))?;

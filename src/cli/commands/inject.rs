@@ -7,12 +7,13 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::Value;
 
-use crate::cli::exit::{Exit, print_before_verdict};
+use crate::cli::exit::Exit;
 use crate::cli::flags::PodFlags;
 use crate::cli::input::{input_name, read_documents};
 use crate::cli::offline::{
     AdmissionRecord, AppliedDocument, OfflineCluster, SharedClusters, apply_documents, pods_for_workload,
 };
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::common::k8s::manifest::{self, Document};
 use crate::injection::Engine;
 use crate::webhook::admission::Reviewer;
@@ -59,11 +60,11 @@ impl Inject {
             let own_results: Vec<_> = results.by_ref().take(input.len()).collect();
             let has_dkron = own_results.into_iter().any(has_message) || input.iter().any(|it| runs_dkron(&engine, it));
             if !has_dkron {
-                writeln!(io::stderr(), "Warning: {} contains no workload that runs dkron", input_name(path))?;
+                writeln!(stderr(), "Warning: {} contains no workload that runs dkron", input_name(path))?;
             }
         }
         let output: Vec<Document> = applied.into_iter().flat_map(output_documents).collect();
-        print_before_verdict(&manifest::write(&output)?).context("standard output")?;
+        stdout().write_all(manifest::write(&output)?.as_bytes()).context("standard output")?;
         Ok(exit)
     }
 }
@@ -96,7 +97,7 @@ fn print_diagnostics<'a>(
     explainer: Option<&Engine>,
 ) -> io::Result<Exit> {
     let mut exit = Exit::Success;
-    let mut out = io::stderr().lock();
+    let mut out = stderr();
     // The pods of a workload follow it.
     for record in records {
         if let Some(table) = explainer.and_then(|engine| engine.explain(&record.namespace, &record.submitted.json)) {

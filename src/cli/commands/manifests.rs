@@ -1,7 +1,7 @@
 //! `dkron-ha manifests`: prints the installation manifests, or writes them as a kustomize base.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::cli::exit::Exit;
 use crate::cli::flags::{ControllerMode, SettingsFlags};
+use crate::cli::terminal::output::stdout;
 use crate::common::config::options::is_dns_name;
 use crate::common::k8s::manifest::{self, Document, Format};
 use crate::common::names::object;
@@ -177,7 +178,7 @@ fn load_certificates(directory: &Path, namespace: &str) -> anyhow::Result<PemFil
 
 fn print_objects(objects: Vec<(&'static str, Value)>) -> anyhow::Result<Exit> {
     let documents: Vec<_> = objects.into_iter().map(|(_, object)| yaml_document(&object)).collect();
-    io::stdout().write_all(manifest::write(&documents)?.as_bytes()).context("standard output")?;
+    stdout().write_all(manifest::write(&documents)?.as_bytes()).context("standard output")?;
     Ok(Exit::Success)
 }
 

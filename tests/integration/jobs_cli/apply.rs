@@ -177,12 +177,30 @@ async fn diff_shows_only_the_changed_fields_and_hides_what_may_be_a_password() {
 }
 
 #[tokio::test]
-async fn a_closed_output_fails_only_a_command_that_changes_jobs() {
+async fn a_pruned_job_that_stays_in_the_backup_is_deleted_again_after_a_restore() {
+    let cluster = Cluster::with_jobs(&json!([])).await;
+    cluster.ok(&APPLY, file_of(&["kept", "old"])).await;
+    let backup = cluster.state().api.jobs.clone();
+    cluster.state().backup = Some(backup.clone());
+    cluster.state().is_backup_failing = true;
+    let prune = cluster.run(&PRUNE, file_of(&["kept"])).await;
+    assert!(prune.stderr.contains("could bring the deleted jobs back"), "{prune:?}");
+    assert_eq!(cluster.summary(), "kept");
+
+    cluster.state().api.jobs = backup;
+    cluster.run(&PRUNE, file_of(&["kept"])).await;
+    assert_eq!(cluster.summary(), "kept");
+}
+
+#[tokio::test]
+async fn a_closed_output_neither_ends_nor_fails_a_command() {
     let cluster = Cluster::with_jobs(&json!([job("old", &json!({}))])).await;
     let export = cluster.run_with_closed_output(&["export"], "").await;
     assert_eq!((export.code, &*export.stderr), (0, ""));
     let apply = cluster.run_with_closed_output(&APPLY, job("new", &json!({})).to_string()).await;
-    assert_eq!(apply.code, 1, "{apply:?}");
+    assert_eq!((apply.code, &*cluster.summary()), (0, "new old"), "{apply:?}");
+    let diff = cluster.run_with_closed_output(&DIFF, job("other", &json!({})).to_string()).await;
+    assert_eq!(diff.code, 1, "{diff:?}");
 }
 
 #[tokio::test]

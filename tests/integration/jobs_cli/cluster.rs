@@ -87,6 +87,8 @@ pub struct State {
     pub backup: Option<BTreeMap<String, Job>>,
     /// Whether the sidecar has yet to restore the backup.
     pub is_restore_pending: bool,
+    /// Whether the sidecar can no longer save the backup.
+    pub is_backup_failing: bool,
     /// dkron rejects a job that has this text, although it is valid.
     pub rejected_text: Option<String>,
     /// The job of a run in progress.
@@ -158,7 +160,11 @@ impl State {
 
     fn sidecar_status(&self) -> Value {
         let state = if self.is_restore_pending { "pending" } else { "saved" };
-        let backup = json!({"state": state, "at": Timestamp::now(), "jobs": 1, "current": true});
+        let backup = if self.is_backup_failing {
+            json!({"state": "failed", "error": "the Secret is forbidden", "synced": true})
+        } else {
+            json!({"state": state, "at": Timestamp::now(), "jobs": 1, "current": true})
+        };
         let replies = self.request.get("id").map_or(json!([]), |id| json!([{"id": id, "jobs": []}]));
         json!({"backup": backup, "audit": {"checkedUntil": Timestamp::now(), "replies": replies}})
     }

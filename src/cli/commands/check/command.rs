@@ -1,12 +1,14 @@
 //! The flags and output of `dkron-ha check`.
 
+use std::io::Write as _;
+
 use clap::Args;
 use serde_json::json;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::commands::check::{Grade, fetch, summary};
-use crate::cli::exit::{Exit, print_before_verdict};
-use crate::cli::terminal::output::OutputFormat;
+use crate::cli::exit::Exit;
+use crate::cli::terminal::output::{OutputFormat, stdout};
 use crate::cli::terminal::progress::with_progress;
 
 /// Check the dkron-ha installation for problems, and suggest fixes
@@ -41,10 +43,10 @@ impl Check {
                 .await?)
         })?;
         let overall = results.iter().map(|result| result.outcome).max().unwrap_or(Grade::Ok);
-        print_before_verdict(&match self.output {
-            OutputFormat::Json => format!("{:#}\n", json!({"outcome": overall, "checks": results})),
-            OutputFormat::Text => summary::format_results(&results),
-        })?;
+        match self.output {
+            OutputFormat::Json => writeln!(stdout(), "{:#}", json!({"outcome": overall, "checks": results}))?,
+            OutputFormat::Text => write!(stdout(), "{}", summary::format_results(&results))?,
+        }
         Ok(match overall {
             Grade::Ok => Exit::Success,
             Grade::Unknown => Exit::Inconclusive,

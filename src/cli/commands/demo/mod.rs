@@ -21,6 +21,7 @@ use crate::cli::exit::Exit;
 use crate::cli::flags::PodFlags;
 use crate::cli::input::read_documents;
 use crate::cli::offline::{OfflineCluster, SharedClusters, apply_documents};
+use crate::cli::terminal::output::Stream;
 use crate::common::k8s::manifest;
 use crate::common::names::object;
 use crate::injection::Engine;
@@ -91,7 +92,7 @@ impl Demo {
             startup_time,
             latencies: &latencies,
         };
-        let exit = report::write(&mut anstream::stdout().lock(), &stats, &applied, self.full)?;
+        let exit = report::write(&mut Stream::new(anstream::stdout().lock()), &stats, &applied, self.full)?;
 
         drop(client);
         shutdown_trigger.drain();

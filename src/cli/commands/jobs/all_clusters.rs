@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::cli::cluster::all_namespaces::AllNamespaces;
 use crate::cli::cluster::select::find_clusters;
 use crate::cli::exit::{Exit, describe_error};
+use crate::cli::terminal::output::stderr;
 
 const MAX_CONCURRENT_QUERIES: usize = 8;
 
@@ -52,7 +53,7 @@ impl<T> AllClusters<T> {
         let mut exit = Exit::Success;
         for ClusterAnswer { namespace, name, error, .. } in &self.clusters {
             if let Some(error) = error {
-                writeln!(io::stderr(), "{namespace}/{name}: {error}")?;
+                writeln!(stderr(), "{namespace}/{name}: {error}")?;
                 exit = Exit::Failure;
             }
         }

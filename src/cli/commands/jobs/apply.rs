@@ -22,6 +22,7 @@ use super::record::parse_owner;
 use super::{diff, parse_period, zones};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::confirm::confirm;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::Dkron;
@@ -102,7 +103,7 @@ impl Apply {
             match change_jobs(client, set, &command, check).await? {
                 Attempt::Applied => return Ok(()),
                 Attempt::Unconfirmed { question, pruned } => {
-                    writeln!(io::stderr(), "{question}")?;
+                    writeln!(stderr(), "{question}")?;
                     ensure!(confirm()?, "nothing was changed");
                     confirmed.extend(pruned);
                 }
@@ -131,11 +132,7 @@ impl Apply {
         print_plan(checked, " (dry run)")?;
         let large = checked.input.find_large_prune(checked.wanted, checked.plan);
         if !self.yes && !large.is_empty() {
-            writeln!(
-                io::stderr(),
-                "{} A real apply asks first, or needs --yes.",
-                describe_large_prune(checked, &large)
-            )?;
+            writeln!(stderr(), "{} A real apply asks first, or needs --yes.", describe_large_prune(checked, &large))?;
         }
         Ok(())
     }
@@ -224,10 +221,10 @@ fn print_plan(checked: &Checked<'_>, suffix: &str) -> io::Result<()> {
     let Checked { input, plan, .. } = checked;
     let verbs = verbs_by_job(checked);
     for (name, verb) in &verbs {
-        writeln!(io::stdout(), "{}{suffix}", printable(&format!("{name} {verb}")))?;
+        writeln!(stdout(), "{}{suffix}", printable(&format!("{name} {verb}")))?;
     }
     let unchanged = input.files.iter().filter(|job| !verbs.contains_key(job.text("name"))).count();
-    writeln!(io::stdout(), "{} changed, {unchanged} unchanged{suffix}", verbs.len())?;
+    writeln!(stdout(), "{} changed, {unchanged} unchanged{suffix}", verbs.len())?;
 
     let joined = plan.saves.iter().flatten().filter(|step| step.job.has_pause).map(|step| &*step.job.name);
     note(joined, "paused like the jobs around it, until `dkron-ha jobs resume`")?;

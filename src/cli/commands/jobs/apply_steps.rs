@@ -23,6 +23,7 @@ use super::leader::{Leader, list_settled, note, report_rejected, report_waiting,
 use super::pruned_runs::{self, Stopped};
 use super::record::Record;
 use crate::cli::exit::describe_error;
+use crate::cli::terminal::output::stderr;
 use crate::common::text::list_names;
 use crate::job_backup::restore;
 use crate::job_definitions::apply::Writer;
@@ -182,13 +183,15 @@ impl Transaction<'_> {
         self.save(&input, &wanted, &input.plan(&wanted)).await.map(drop)
     }
 
-    /// Waits until the backup lacks the deleted jobs, and then removes them from the record. It also removes them if
-    /// that wait fails.
+    /// Waits until the backup lacks the deleted jobs, and then removes them from the record. If that wait fails, they
+    /// stay in it, so that the next apply deletes those that a restore has brought back.
     async fn forget_deleted(&mut self, checked: &Checked<'_>, committed: Owned) -> anyhow::Result<()> {
         let existing = plan::by_name(&checked.input.existing.jobs);
         let is_left = |name: &&str| existing.contains_key(name) && !checked.wanted.pruned.contains(*name);
-        let (left, deleted) = committed.deleting.iter().map(String::as_str).partition(is_left);
-        self.has_left_backup(&deleted).await?;
+        let (mut left, deleted): (BTreeSet<_>, _) = committed.deleting.iter().map(String::as_str).partition(is_left);
+        if !self.has_left_backup(&deleted).await? {
+            left.extend(deleted);
+        }
         let finished = checked.owners.clone().with(checked.owner, committed.clone().finish(&left));
         self.record
             .write(finished)
@@ -203,7 +206,7 @@ impl Transaction<'_> {
         if !deleted.is_empty()
             && let Err(error) = wait_for_backup(self.writer.dkron, lacks_them).await
         {
-            writeln!(io::stderr(), "Warning: a restore could bring the deleted jobs back: {}", describe_error(&error))?;
+            writeln!(stderr(), "Warning: a restore could bring the deleted jobs back: {}", describe_error(&error))?;
             return Ok(false);
         }
         Ok(true)

@@ -1,6 +1,6 @@
 //! Waits until the job backup has the change that a command has made.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -10,6 +10,7 @@ use super::leader::Leader;
 use super::read::read_latest;
 use super::request::POLL_INTERVAL;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::cli::terminal::output::stderr;
 use crate::job_definitions::source::JobSource;
 use crate::job_runs::overview::response::BackupStatus;
 
@@ -31,7 +32,7 @@ pub async fn wait_for_backup(
         let backup = match backup {
             Ok(backup) => backup,
             Err(error) => {
-                return Ok(writeln!(io::stderr(), "Warning: the change may not be in the backup yet: {error}")?);
+                return Ok(writeln!(stderr(), "Warning: the change may not be in the backup yet: {error}")?);
             }
         };
         if has_change(&backup)? {

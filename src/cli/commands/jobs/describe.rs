@@ -1,7 +1,7 @@
 //! `dkron-ha jobs describe`: prints one job, with a timeline of its runs and misses.
 
 use std::fmt::{self, Write as _};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -15,6 +15,7 @@ use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::describe_error;
+use crate::cli::terminal::output::stderr;
 use crate::cli::terminal::table::format_table;
 use crate::cli::terminal::text_wrap::printable;
 use crate::clusters::cluster_name;
@@ -127,7 +128,7 @@ pub async fn read(client: &Client, set: Option<&str>, name: &str) -> anyhow::Res
 }
 
 fn or_warn<T>(subject: &str, result: anyhow::Result<T>) -> Option<T> {
-    let warn = |error| _ = writeln!(io::stderr(), "Warning: cannot show {subject}: {}", describe_error(&error));
+    let warn = |error| _ = writeln!(stderr(), "Warning: cannot show {subject}: {}", describe_error(&error));
     result.map_err(warn).ok()
 }
 

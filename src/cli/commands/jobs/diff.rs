@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use serde_json::Value;
 
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::stdout;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::names::DOMAIN;
 use crate::dkron::types::Job;
@@ -33,7 +34,7 @@ pub fn print(checked: &Checked<'_>, shows_secrets: bool) -> anyhow::Result<Exit>
     let saved: BTreeSet<_> = plan.steps().map(|step| &*step.job.name).collect();
     let mut live = input.existing.fields(input.existing.jobs.iter().filter(|job| saved.contains(&*job.name)))?;
     let mut new = wanted.source.fields(wanted.source.jobs.iter().filter(|job| saved.contains(&*job.name)))?;
-    let mut stdout = io::BufWriter::new(io::stdout());
+    let mut stdout = io::BufWriter::new(stdout());
     for &name in saved.union(&unmarked) {
         let new_job = new.get(name).and_then(|job| Job::from_definition(&serde_json::to_string(job).ok()?).ok());
         let before = live.remove(name).map(flatten).unwrap_or_default();

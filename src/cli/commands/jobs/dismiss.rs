@@ -3,13 +3,14 @@
 //! A miss is an entry of `jobs missed`. Once it is closed, neither catch-up nor `jobs run --missed` starts its job for
 //! it.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use kube::Client;
 
 use super::request::{Posted, wait_until_checked};
 use super::run_missed::{ensure_answered, format_groups};
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
+use crate::cli::terminal::output::stdout;
 use crate::cli::terminal::progress::with_progress;
 use crate::job_runs::requests::{Action, Selection};
 
@@ -21,12 +22,12 @@ pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow
     let mut answers = None;
     let result = Posted::new(client, set, audit.checked_until, Action::Dismiss { jobs }).complete(&mut answers).await;
     let answers = answers.unwrap_or_default();
-    write!(io::stdout(), "{}", format_groups(&answers, audit.checked_until)?)?;
+    write!(stdout(), "{}", format_groups(&answers, audit.checked_until)?)?;
     result?;
 
     ensure_answered(client, set, names, &answers)?;
     if answers.is_empty() {
-        writeln!(io::stdout(), "No miss is open.")?;
+        writeln!(stdout(), "No miss is open.")?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The Event that says what `dkron-ha jobs apply` has changed.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use k8s_openapi::api::core::v1::{Event, EventSource, ObjectReference};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -9,6 +9,7 @@ use kube::api::PostParams;
 use kube::{Api, Resource as _};
 
 use super::leader::Leader;
+use crate::cli::terminal::output::stderr;
 use crate::common::k8s::error::describe;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::text::{excerpt, list_names};
@@ -69,6 +70,6 @@ async fn publish(leader: &Leader<'_>, kind: &str, reason: &str, message: &str) {
         ..Event::default()
     };
     if let Err(error) = Api::default_namespaced(leader.client.clone()).create(&PostParams::default(), &event).await {
-        _ = writeln!(io::stderr(), "Warning: cannot record the Event {reason}: {}", describe(&error));
+        _ = writeln!(stderr(), "Warning: cannot record the Event {reason}: {}", describe(&error));
     }
 }

@@ -1,6 +1,6 @@
 //! `dkron-ha jobs export`: prints the jobs of a cluster, or of its backup.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::Context as _;
 use kube::Client;
@@ -9,6 +9,7 @@ use super::read::{LeaderJobs, read_backup, read_from_leader};
 use super::record::Record;
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::terminal::output::stdout;
 use crate::clusters::cluster_name;
 use crate::common::k8s::manifest;
 use crate::job_backup::store::Version;
@@ -42,7 +43,7 @@ pub fn export(
             manifest::to_yaml(&serde_json::to_string(&jobs)?)?.into()
         }
     };
-    io::stdout().write_all(&output).context("standard output")
+    stdout().write_all(&output).context("standard output")
 }
 
 /// Returns the leader's jobs, or only those of `owner`, compressed as in a backup.

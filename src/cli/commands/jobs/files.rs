@@ -1,12 +1,13 @@
 //! Reads the job files that `--filename` names.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 
 use crate::cli::input::{InputFile, MANIFEST_EXTENSIONS, input_name, list_manifests, read_inputs};
+use crate::cli::terminal::output::stderr;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::diagnostics::JOB_FILE_INVALID;
 use crate::common::job_error::JobError;
@@ -112,12 +113,12 @@ pub fn ensure_no_mistakes(mistakes: &[Mistake]) -> anyhow::Result<()> {
 /// Prints the warnings. With `is_strict`, fails if there are any.
 pub fn report_warnings(warnings: &[Mistake], is_strict: bool) -> anyhow::Result<()> {
     for warning in warnings.iter().take(MAX_SHOWN_MISTAKES) {
-        writeln!(io::stderr(), "Warning: {}", printable(&warning.to_string()))?;
+        writeln!(stderr(), "Warning: {}", printable(&warning.to_string()))?;
     }
     let found = format!("found {}", count_of(warnings.len(), "warning"));
     ensure!(!is_strict || warnings.is_empty(), JobError::new(JOB_FILE_INVALID, format!("{found}, with --strict")));
     if warnings.len() > MAX_SHOWN_MISTAKES {
-        writeln!(io::stderr(), "Warning: {found} in all")?;
+        writeln!(stderr(), "Warning: {found} in all")?;
     }
     Ok(())
 }

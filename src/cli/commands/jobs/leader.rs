@@ -24,6 +24,7 @@ use super::record::Record;
 use crate::cli::cluster::api_client::{ApiResult, PodProxy, list_in};
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::ProxiedWrappers;
+use crate::cli::terminal::output::stderr;
 use crate::cli::terminal::progress::with_progress;
 use crate::clusters::cluster_name;
 use crate::common::job_error::JobError;
@@ -134,20 +135,20 @@ impl fmt::Display for Count<'_> {
 /// Prints `JOBS: text` on stderr, unless there are no `jobs`.
 pub fn note<'a>(jobs: impl Iterator<Item = &'a str>, text: &str) -> io::Result<()> {
     let names = list_names(jobs);
-    if names.is_empty() { Ok(()) } else { writeln!(io::stderr(), "{names}: {text}") }
+    if names.is_empty() { Ok(()) } else { writeln!(stderr(), "{names}: {text}") }
 }
 
 /// Names the jobs that stay disabled because an earlier run may be alive.
 pub fn report_waiting(enabled: &Enabled) -> anyhow::Result<()> {
     let Some(waiting) = earlier_runs::describe(&enabled.waiting) else { return Ok(()) };
-    Ok(writeln!(io::stderr(), "{waiting}; the leader's sidecar enables such a job once no node is running it")?)
+    Ok(writeln!(stderr(), "{waiting}; the leader's sidecar enables such a job once no node is running it")?)
 }
 
 /// Prints why each rejected job was rejected, and fails if there is one.
 pub fn report_rejected(applied: &Applied) -> anyhow::Result<()> {
     for rejected in &applied.rejected {
         let answer = rejected.answer.as_ref().map(|answer| format!(" ({answer})")).unwrap_or_default();
-        writeln!(io::stderr(), "{} was rejected: {}{answer}", list_names([&*rejected.job]), rejected.cause)?;
+        writeln!(stderr(), "{} was rejected: {}{answer}", list_names([&*rejected.job]), rejected.cause)?;
     }
     applied.rejection().map_or(Ok(()), |problem| Err(problem.into()))
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -16,6 +16,7 @@ use super::record::Record;
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
+use crate::cli::terminal::output::stderr;
 use crate::cli::terminal::table::format_table;
 use crate::clusters::cluster_name;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -90,7 +91,7 @@ pub async fn read(client: &Client, set: Option<&str>, owner: Option<&str>) -> an
     let mut jobs = Vec::new();
     match dkron.for_each_job(|json| parse_listed_job(json).map(|job| jobs.push(job))).await {
         // The jobs that could be read are still listed.
-        Err(error @ DkronError::JobTooLarge) => _ = io::stderr().write_all(format!("{error}\n").as_bytes()),
+        Err(error @ DkronError::JobTooLarge) => _ = stderr().write_all(format!("{error}\n").as_bytes()),
         result => result?,
     }
     let jobs = Jobs::new(jobs, Timestamp::now());
@@ -104,7 +105,7 @@ pub async fn read(client: &Client, set: Option<&str>, owner: Option<&str>) -> an
     let cluster = cluster_name(&pod).unwrap_or_default();
     let report = reports.map_err(anyhow::Error::from).and_then(|keys| Ok(Stored::from_keys(keys, cluster).decode()?));
     if let Err(error) = &report {
-        writeln!(io::stderr(), "Warning: the states do not show lost runs: {error}")?;
+        writeln!(stderr(), "Warning: the states do not show lost runs: {error}")?;
     }
     // dkron cannot list its runs for some seconds after a server has died, and the list is of use without the sidecar.
     let observed = Observed {

@@ -7,7 +7,7 @@
 //! works, and then deletes it.
 
 use std::env;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -19,6 +19,7 @@ use kube::{Api, Client};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::cli::terminal::output::stderr;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::object::JOBS_LOCK_PREFIX;
 use crate::common::text::excerpt;
@@ -124,7 +125,7 @@ async fn wait_until_free(leases: &Api<Lease>, name: &str, deadline: Instant) -> 
         let holder = excerpt(holder, MAX_HOLDER_BYTES);
         ensure!(Instant::now() < deadline, "it is still held by {holder}");
         if last.as_ref().is_none_or(|last| last.lease.metadata.uid != lease.metadata.uid) {
-            writeln!(io::stderr(), "Waiting for {holder}")?;
+            writeln!(stderr(), "Waiting for {holder}")?;
         }
         let since = match &last {
             Some(last) if last.lease == lease => last.since,

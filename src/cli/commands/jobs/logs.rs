@@ -1,6 +1,6 @@
 //! `dkron-ha jobs logs`: prints the output of one run.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
@@ -10,6 +10,7 @@ use super::named_job::{describe, ensure_valid_name, not_found, read_job};
 use super::{place, wait};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::terminal::output::stderr;
 use crate::cli::terminal::progress::with_progress;
 use crate::dkron::types::Execution;
 use crate::dkron::{Dkron, if_found};
@@ -44,18 +45,13 @@ impl Logs {
         if run.ended_at().is_some() {
             let stored = if_found(dkron.execution_with_output(run).await)?.with_context(missing)?;
             wait::print_output(&stored.output)?;
-            return Ok(writeln!(
-                io::stderr(),
-                "{} {}",
-                describe(run),
-                if run.success { "succeeded" } else { "failed" }
-            )?);
+            return Ok(writeln!(stderr(), "{} {}", describe(run), if run.success { "succeeded" } else { "failed" })?);
         }
         let state = format!("{} has no result yet, and dkron stores no output until then", describe(run));
         if !self.follow {
             bail!("{state}; pass --follow to wait for it, or --failed for the latest failure");
         }
-        writeln!(io::stderr(), "{state}")?;
+        writeln!(stderr(), "{state}")?;
         let job = read_job(client, &dkron, name).await?;
         wait::print(with_progress("Waiting for the run", wait::for_end(client, set, &job, run)).await?).map(drop)
     }

@@ -21,7 +21,7 @@ mod named_job;
 mod node_pod;
 mod pause;
 mod pruned_runs;
-mod read;
+pub mod read;
 mod record;
 mod request;
 mod restore;
@@ -36,7 +36,7 @@ mod wait;
 mod zones;
 
 use std::fmt;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -46,7 +46,7 @@ use serde::Serialize;
 
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::exit::{self, Exit};
-use crate::cli::terminal::output::OutputFormat;
+use crate::cli::terminal::output::{OutputFormat, stdout};
 use crate::cli::terminal::progress::with_progress;
 use crate::common::config::options::parse_duration;
 use crate::job_backup::store::Version;
@@ -239,26 +239,6 @@ enum JobsCommand {
 }
 
 impl Jobs {
-    pub fn changes_cluster(&self) -> bool {
-        match &self.command {
-            JobsCommand::Apply(apply) => !apply.dry_run,
-            JobsCommand::Run(run) => !run.dry_run,
-            JobsCommand::Stop(_)
-            | JobsCommand::Pause { .. }
-            | JobsCommand::Resume(_)
-            | JobsCommand::Restore { .. }
-            | JobsCommand::Dismiss { .. }
-            | JobsCommand::Unblock { .. } => true,
-            JobsCommand::List { .. }
-            | JobsCommand::Describe { .. }
-            | JobsCommand::Logs(_)
-            | JobsCommand::Export { .. }
-            | JobsCommand::Validate(_)
-            | JobsCommand::Diff { .. }
-            | JobsCommand::Missed { .. } => false,
-        }
-    }
-
     pub fn run(self) -> anyhow::Result<Exit> {
         match &self.command {
             JobsCommand::List { all_namespaces: true, output, .. } => {
@@ -313,7 +293,7 @@ impl Jobs {
                 let unblock = async |client| {
                     with_progress("Unblocking the job", unblock::unblock(&client, set.as_deref(), job, *force)).await
                 };
-                writeln!(io::stdout(), "{}", self.cluster.with_client(unblock)?)?;
+                writeln!(stdout(), "{}", self.cluster.with_client(unblock)?)?;
             }
         }
         Ok(Exit::Success)
@@ -323,7 +303,7 @@ impl Jobs {
     fn diff(&self, files: &JobFiles, shows_secrets: bool) -> Exit {
         let result = self.cluster.with_client(async |client| files.diff(&client, shows_secrets).await);
         result.unwrap_or_else(|error| {
-            exit::report(exit::allow_closed_output(Err(error)));
+            exit::report(Err(error));
             Exit::Trouble
         })
     }
@@ -347,8 +327,8 @@ fn print<T: Serialize>(
     format: fn(&T) -> Result<String, fmt::Error>,
 ) -> anyhow::Result<()> {
     match output {
-        OutputFormat::Text => exit::print_before_verdict(&format(value)?)?,
-        OutputFormat::Json => exit::print_before_verdict(&(serde_json::to_string_pretty(value)? + "\n"))?,
+        OutputFormat::Text => write!(stdout(), "{}", format(value)?)?,
+        OutputFormat::Json => writeln!(stdout(), "{}", serde_json::to_string_pretty(value)?)?,
     }
     Ok(())
 }

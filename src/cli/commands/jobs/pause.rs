@@ -24,6 +24,7 @@ use super::{place, zones};
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::report_changed_jobs;
 use crate::cli::exit::describe_error;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::{JOB_NOT_AVAILABLE, RUN_IN_PROGRESS};
 use crate::common::job_error::JobError;
@@ -67,7 +68,7 @@ impl PauseTarget {
         if waits {
             let wait = self.wait_for_runs(client, awaited.iter().collect(), deadline);
             with_progress("Waiting for the runs in progress", wait).await?;
-            writeln!(io::stdout(), "no run is in progress")?;
+            writeln!(stdout(), "no run is in progress")?;
         }
         Ok(())
     }
@@ -107,7 +108,7 @@ impl PauseTarget {
         let has_pauses = |backup: &JobSource| Ok(find_pauses(backup, &pauses)? == saved);
         // This is only a warning. A restore holds the jobs of a backup that has fallen behind, so they would not run.
         if let Err(error) = wait_for_backup(writer.dkron, has_pauses).await {
-            writeln!(io::stderr(), "Warning: a restore could lose the pause: {}", describe_error(&error))?;
+            writeln!(stderr(), "Warning: a restore could lose the pause: {}", describe_error(&error))?;
         }
         let awaited: Vec<_> = plan::with_descendants(&listed.jobs, &selected).into_iter().cloned().collect();
         Ok((awaited, pause.until))
@@ -134,7 +135,7 @@ impl PauseTarget {
 
         let now = Timestamp::now();
         let resumed: Vec<_> = jobs.iter().filter(|job| after[&*job.name].is_none()).collect();
-        writeln!(io::stdout(), "resumed {}", count_of(resumed.len(), "job"))?;
+        writeln!(stdout(), "resumed {}", count_of(resumed.len(), "job"))?;
         let marked = resumed.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_backed_up));
         note(marked.map(|job| &*job.name), "still disabled by a restore or an unfinished apply")?;
         self.report_remaining(&after, !changed.is_empty())?;
@@ -148,7 +149,7 @@ impl PauseTarget {
             let zones = Zones::BuiltIn { local: local_zone.or(Zones::UTC.get("UTC")) };
             let due = DueInPause::count(&resumed, &zones, now);
             let place = place(leader.client, self.set.as_deref());
-            writeln!(io::stdout(), "{}", due.describe(scope != Scope::All, &place, now))?;
+            writeln!(stdout(), "{}", due.describe(scope != Scope::All, &place, now))?;
         }
         Ok(())
     }
@@ -158,7 +159,7 @@ impl PauseTarget {
     fn report_remaining(&self, after: &Selection<'_>, has_changed_jobs: bool) -> anyhow::Result<()> {
         let mut remaining = after.iter().filter_map(|(name, pauses)| Some((*name, pauses.clone()?)));
         for group in PausedGroup::gather(remaining.clone()) {
-            writeln!(io::stdout(), "Still paused: {group}")?;
+            writeln!(stdout(), "Still paused: {group}")?;
         }
         // A repeated command finds only the pauses that it has left alone before.
         let scope = self.scope();
@@ -173,7 +174,7 @@ impl PauseTarget {
             "no pause was begun with these arguments; {advice}"
         );
         if remaining.next().is_some() {
-            writeln!(io::stderr(), "Note: {advice}")?;
+            writeln!(stderr(), "Note: {advice}")?;
         }
         Ok(())
     }
@@ -234,11 +235,11 @@ impl PauseTarget {
 /// Prints how many jobs are paused, and the reason of the `saved` pause if that is not the `requested` one.
 fn print_paused(saved: &BTreeMap<Box<str>, Pauses>, requested: &Pause) -> io::Result<()> {
     let count = count_of(saved.len(), "job");
-    writeln!(io::stdout(), "paused {count}; an alert fires unless you resume by {:.0}", requested.until)?;
+    writeln!(stdout(), "paused {count}; an alert fires unless you resume by {:.0}", requested.until)?;
     let has_other_reason = |pause: &&Pause| pause.until == requested.until && pause.reason != requested.reason;
     if let Some(pause) = saved.values().flat_map(Pauses::iter).filter(has_other_reason).min() {
         let reason = excerpt(&pause.reason, MAX_REASON_BYTES);
-        writeln!(io::stdout(), "these jobs were already paused; this pause has the reason \"{reason}\"")?;
+        writeln!(stdout(), "these jobs were already paused; this pause has the reason \"{reason}\"")?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! user afterwards which jobs have skipped a run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use super::leader::{Leader, MAX_SAVES, RUN_DELAY, list_settled, note, report_rejected};
 use super::zones;
+use crate::cli::terminal::output::stderr;
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
 use crate::job_definitions::apply::Writer;
@@ -64,7 +65,7 @@ pub async fn stop(
             ensure!(wait_began.elapsed() <= timeout, "{running}; wait for the end, or raise --timeout");
             if !has_announced_wait {
                 has_announced_wait = true;
-                writeln!(io::stderr(), "Waiting before the prune, because {running}")?;
+                writeln!(stderr(), "Waiting before the prune, because {running}")?;
             }
             let busy = families.iter().copied().filter(|job| running.jobs.contains(&*job.name));
             let parents = plan::find_ancestors(busy, &plan::by_name(families.iter().copied()));

@@ -81,6 +81,16 @@ async fn try_read(client: &Client, pod: &Pod) -> anyhow::Result<Result<JobList, 
     Ok(if is_ready().await? { Ok(jobs) } else { Err(NO_SCHEDULER) })
 }
 
+/// Whether the sidecar of `pod` has yet to create some of the backup's jobs, or to enable them.
+pub async fn is_restore_unfinished(client: &Client, pod: &Pod) -> anyhow::Result<bool> {
+    let backup = read_backup_status(client, pod).await;
+    if matches!(backup, Some(BackupStatus::Saved { .. } | BackupStatus::Empty | BackupStatus::Disabled)) {
+        return Ok(false);
+    }
+    let jobs = restore::read_jobs(&PodProxy::to_dkron(client, pod), usize::MAX).await?;
+    Ok(may_restore(client, pod, &jobs, backup).await)
+}
+
 /// Asks the leader's sidecar about the backup. Returns `None` if it does not answer.
 async fn read_backup_status(client: &Client, pod: &Pod) -> Option<BackupStatus> {
     if !pod.metadata.is_injected() {

@@ -4,7 +4,7 @@
 //! pod, and the reply is part of the status that the sidecar serves. It has one answer for each job, such as `Started`.
 //! If the leader changes, [`Posted`] puts the request on the new one.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -19,6 +19,7 @@ use super::interrupts::Interrupts;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::describe_error;
+use crate::cli::terminal::output::stderr;
 use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -136,7 +137,7 @@ async fn follow(posted: &mut Posted<'_>, answers: &mut Option<Vec<JobAnswer>>) -
             if counted_at.elapsed() >= COUNT_INTERVAL {
                 counted_at = Instant::now();
                 let (done, verb) = if started > 0 { (started, "started") } else { (jobs.len() - open, "checked") };
-                _ = writeln!(io::stderr(), "{done} {verb}, {open} to go");
+                _ = writeln!(stderr(), "{done} {verb}, {open} to go");
             }
         }
         if began.elapsed() > TOTAL_TIMEOUT {

@@ -4,7 +4,7 @@
 //! them, until a person decides with `--enable` or `--discard`.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::jiff::Timestamp;
@@ -12,6 +12,7 @@ use kube::Client;
 
 use super::files::ensure_no_mistakes;
 use super::leader::{Session, change_jobs, note, report_rejected, report_waiting};
+use crate::cli::terminal::output::stdout;
 use crate::common::diagnostics;
 use crate::common::job_error::JobError;
 use crate::common::text::{count_of, list_names};
@@ -48,13 +49,13 @@ pub async fn from_files(
     let Some(Created { applied, finished, not_children }) = created else {
         let count = enabled.count;
         return Ok(writeln!(
-            io::stdout(),
+            stdout(),
             "finished an interrupted restore: {count} jobs enabled, none created; \
              if that restore was of another file, run this command again"
         )?);
     };
     let existed = wanted.jobs.len().saturating_sub(applied.count + applied.rejected.len() + finished.len());
-    writeln!(io::stdout(), "{} jobs created, {existed} already existed", applied.count)?;
+    writeln!(stdout(), "{} jobs created, {existed} already existed", applied.count)?;
     note(held.into_iter(), "held by an automatic restore, and disabled until `dkron-ha jobs restore --enable`")?;
     note(applying, "disabled, because it was exported during an apply; `dkron-ha jobs apply` of its file enables it")?;
     let finished_note = "not created, because the time of such an ephemeral job has passed, and it has probably run; \
@@ -88,11 +89,7 @@ pub async fn enable_held(client: &Client, set: Option<&str>) -> anyhow::Result<(
         result.context("not all jobs were enabled; run the command again")
     })
     .await?;
-    writeln!(
-        io::stdout(),
-        "{} enabled, except for any that was disabled in the backup",
-        count_of(enabled.count, "job")
-    )?;
+    writeln!(stdout(), "{} enabled, except for any that was disabled in the backup", count_of(enabled.count, "job"))?;
     report_waiting(&enabled)
 }
 
@@ -115,7 +112,7 @@ pub async fn discard_held(client: &Client, set: Option<&str>) -> anyhow::Result<
         Ok(applied)
     })
     .await?;
-    writeln!(io::stdout(), "{} deleted", count_of(applied.count, "held job"))?;
+    writeln!(stdout(), "{} deleted", count_of(applied.count, "held job"))?;
     let describe = |rejected: &Rejected| format!("{} stays: {}", list_names([&*rejected.job]), rejected.cause);
     ensure!(applied.rejected.is_empty(), applied.rejected.iter().map(describe).collect::<Vec<_>>().join("; "));
     Ok(())

@@ -1,6 +1,6 @@
 //! The arguments of `dkron-ha jobs run`. [`start`] starts a single job, and [`RunMissed`] does the work of `--missed`.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::ensure;
 use clap::Args;
@@ -14,6 +14,7 @@ use super::{parse_period, start, wait};
 use crate::cli::cluster::api_client::list_servers;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::progress::with_progress;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::dkron::Dkron;
@@ -68,10 +69,10 @@ impl RunArgs {
     async fn run_job(&self, client: &Client, set: Option<&str>, name: &str) -> anyhow::Result<Exit> {
         let start = with_progress("Starting the job", start::run(client, set, name, self.force)).await?;
         if !self.wait {
-            writeln!(io::stdout(), "{}", start.message)?;
+            writeln!(stdout(), "{}", start.message)?;
             return Ok(Exit::Success);
         }
-        writeln!(io::stderr(), "{}", start.message)?;
+        writeln!(stderr(), "{}", start.message)?;
         let Some(first) = &start.execution else { return Ok(Exit::Success) };
         wait::print(with_progress("Waiting for the run", wait::for_end(client, set, &start.job, first)).await?)
     }

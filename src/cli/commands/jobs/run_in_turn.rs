@@ -4,7 +4,7 @@
 //! request for that job alone, and waits until the run and its children have ended.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::jiff::Timestamp;
@@ -17,6 +17,7 @@ use super::wait;
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::stderr;
 use crate::cli::terminal::progress::with_progress;
 use crate::cli::terminal::text_wrap::printable;
 use crate::dkron::Dkron;
@@ -66,7 +67,7 @@ impl InTurn<'_> {
             ensure!(is_done, "{name} was not started");
             return Ok(());
         }
-        writeln!(io::stderr(), "started {name}")?;
+        writeln!(stderr(), "started {name}")?;
 
         // The new run is the earliest one that did not exist before the request.
         let mut new = dkron.executions_or_empty(&entry.job).await?;

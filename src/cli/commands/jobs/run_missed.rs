@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::ensure;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -15,6 +15,7 @@ use super::request::{Posted, wait_until_checked};
 use super::run_in_turn::InTurn;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::stdout;
 use crate::cli::terminal::progress::with_progress;
 use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::diagnostics::JOB_NOT_AVAILABLE;
@@ -53,7 +54,7 @@ impl RunMissed<'_> {
         // The answers are printed even after a failure, because some jobs may have been started.
         let place = super::place(client, self.set);
         if let Some(answers) = &answers {
-            write!(io::stdout(), "{}", Summary { answers, since, now: Timestamp::now(), place: &place }.format()?)?;
+            write!(stdout(), "{}", Summary { answers, since, now: Timestamp::now(), place: &place }.format()?)?;
         }
         result?;
         ensure_answered(client, self.set, self.jobs, answers.as_deref().unwrap_or_default())?;

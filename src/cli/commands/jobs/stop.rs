@@ -5,7 +5,7 @@
 //! command then waits for the result that dkron records.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -22,6 +22,7 @@ use crate::cli::cluster::api_client::{PodProxy, exec};
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::{Exit, describe_error};
 use crate::cli::terminal::confirm::confirm;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::progress::with_progress;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -78,7 +79,7 @@ impl Stop {
         let names: BTreeSet<_> = planned.iter().map(|run| &*run.node_name).collect();
         let nodes = try_join_all(names.into_iter().map(|name| find_node(client, &members, name))).await?;
         for run in &planned {
-            writeln!(io::stderr(), "Will send SIGTERM, and after {GRACE_PERIOD:?} SIGKILL, to {}", describe(run))?;
+            writeln!(stderr(), "Will send SIGTERM, and after {GRACE_PERIOD:?} SIGKILL, to {}", describe(run))?;
         }
         if !self.yes && !confirm()? {
             return Ok(Exit::Failure);
@@ -104,9 +105,9 @@ impl Stop {
         let mut exit = Exit::Success;
         for result in with_progress("Stopping the job", join_all(nodes.iter().map(stop_on))).await {
             match result {
-                Ok(lines) => writeln!(io::stdout(), "{}", lines.join("\n"))?,
+                Ok(lines) => writeln!(stdout(), "{}", lines.join("\n"))?,
                 Err(error) => {
-                    writeln!(io::stderr(), "{}", describe_error(&error))?;
+                    writeln!(stderr(), "{}", describe_error(&error))?;
                     exit = Exit::Failure;
                 }
             }

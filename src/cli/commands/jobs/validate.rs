@@ -1,7 +1,7 @@
 //! `dkron-ha jobs validate`: makes the checks of `jobs apply` without a cluster, and prints the next runs of each job.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::thread;
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::files::{self, ensure_no_mistakes, report_warnings};
 use super::zones;
-use crate::cli::exit::print_before_verdict;
+use crate::cli::terminal::output::stdout;
 use crate::cli::terminal::text_wrap::printable;
 use crate::common::text::list_names;
 use crate::dkron::types::Job;
@@ -42,7 +42,7 @@ pub struct Validate {
 impl Validate {
     pub fn run(&self) -> anyhow::Result<()> {
         if self.schema {
-            return Ok(writeln!(io::stdout(), "{:#}", schema())?);
+            return Ok(writeln!(stdout(), "{:#}", schema())?);
         }
         let (files, now) = (files::read_wanted(&self.filename, false)?, Timestamp::now());
         let names: BTreeSet<_> = files.iter().map(|job| job.text("name")).collect();
@@ -58,7 +58,7 @@ impl Validate {
             (find_mistakes(&input), warnings::find(&files, None, now), next_runs.join())
         });
         ensure_no_mistakes(&mistakes?)?;
-        print_before_verdict(&next_runs.unwrap_or_else(|panic| resume_unwind(panic)))?;
+        stdout().write_all(next_runs.unwrap_or_else(|panic| resume_unwind(panic)).as_bytes())?;
         for job in files.iter().filter(is_orphan) {
             let parent = list_names([job.text("parent_job")]);
             warnings.push(Mistake::new(job, format!("its parent {parent} is in none of these files")));

@@ -15,6 +15,7 @@ use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::find_leader_pod;
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::Exit;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::text_wrap::printable;
 use crate::dkron::types::{Execution, ExecutionWithOutput, Job};
 use crate::dkron::{Dkron, if_found};
@@ -98,8 +99,8 @@ fn is_last_attempt<'a>(run: &Execution, mut all: impl Iterator<Item = &'a Execut
 
 /// A pipe gets the output unchanged, and a terminal gets it without control characters.
 pub fn print_output(output: &str) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    if !stdout.is_terminal() {
+    let mut stdout = stdout();
+    if !io::stdout().is_terminal() {
         return stdout.write_all(output.as_bytes()).and_then(|()| stdout.flush());
     }
     output.lines().try_for_each(|line| writeln!(stdout, "{}", printable(&line.replace('\t', "    "))))
@@ -108,7 +109,7 @@ pub fn print_output(output: &str) -> io::Result<()> {
 /// Prints the output of each attempt on stdout, and its result on stderr.
 pub fn print(mut attempts: Vec<ExecutionWithOutput>) -> anyhow::Result<Exit> {
     if attempts.is_empty() {
-        writeln!(io::stderr(), "the job and its output are gone; dkron deletes an ephemeral job when it succeeds")?;
+        writeln!(stderr(), "the job and its output are gone; dkron deletes an ephemeral job when it succeeds")?;
     }
     attempts.sort_by_key(|attempt| attempt.execution.started_at);
     let mut exit = Exit::Success;
@@ -117,9 +118,9 @@ pub fn print(mut attempts: Vec<ExecutionWithOutput>) -> anyhow::Result<Exit> {
         let result = if execution.success { "succeeded" } else { "failed" };
         let node = printable(&execution.node_name);
         if execution.was_stopped() {
-            writeln!(io::stderr(), "the run on {node} was stopped")?;
+            writeln!(stderr(), "the run on {node} was stopped")?;
         } else {
-            writeln!(io::stderr(), "attempt {} on {node} {result}", execution.attempt)?;
+            writeln!(stderr(), "attempt {} on {node} {result}", execution.attempt)?;
         }
         if !execution.success && is_last_attempt(execution, attempts.iter().map(|other| &other.execution)) {
             exit = Exit::Failure;

@@ -35,7 +35,7 @@ mod replaced;
 pub(super) mod set_change;
 pub(super) mod steps;
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -44,6 +44,7 @@ use clap::Args;
 use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::exit::Exit;
 use crate::cli::terminal::confirm::confirm;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::text_wrap::wrap;
 use crate::common::diagnostics::CANNOT_OPT;
 use crate::common::job_error::JobError;
@@ -81,7 +82,7 @@ impl OptInOut {
             let changes = Box::pin(Changes::plan(&client, &observed)).await?;
             let steps = Box::pin(preflight::describe(&client, &observed)).await?;
             let plan = format!("Cluster: {}/{}\n{changes}{steps}", client.default_namespace(), observed.name());
-            io::stdout().write_all(plan.lines().map(|line| wrap(line, "")).collect::<String>().as_bytes())?;
+            stdout().write_all(plan.lines().map(|line| wrap(line, "")).collect::<String>().as_bytes())?;
             let (objections, pods, objects) = tokio::join!(
                 Box::pin(preflight::find_objections(&client, &observed)),
                 Box::pin(next_pods::prove(&client, &observed)),
@@ -92,7 +93,7 @@ impl OptInOut {
             for (kind, texts) in
                 [("Warning", &[&changes.warnings[..], &pods.warnings].concat()), ("Objection", &objections)]
             {
-                texts.iter().try_for_each(|text| write!(io::stderr(), "{}", wrap(&format!("{kind}: {text}"), "")))?;
+                texts.iter().try_for_each(|text| write!(stderr(), "{}", wrap(&format!("{kind}: {text}"), "")))?;
             }
             let refusal = JobError::new(CANNOT_OPT, "nothing was changed; remove the objections, or pass --force");
             ensure!(objections.is_empty() || self.force, refusal);

@@ -24,7 +24,7 @@ use super::{POLL_INTERVAL, quiet_moment, removal};
 use crate::cli::cluster::api_client::{PodProxy, dry_run_create};
 use crate::cli::commands::check::admission::{check_pod_dry_run, sample_pod};
 use crate::cli::commands::check::fetch::review_access;
-use crate::cli::commands::uninject::dependents::{check_live_agents, check_live_policies, find_disabled_jobs};
+use crate::cli::commands::uninject::dependents::{check_live_agents, check_live_policies, find_dependent_jobs};
 use crate::cli::commands::uninject::policies::INJECTED_LABELS;
 use crate::cli::offline::pods_for_workload;
 use crate::cli::terminal::text_wrap::printable;
@@ -133,7 +133,7 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     // After an opt-out, the cluster must work without dkron-ha.
     if direction == Direction::Out {
         if let Some(leader) = observed.leader() {
-            objections.extend(find_disabled_jobs(client, leader).await?);
+            objections.extend(find_dependent_jobs(client, leader).await?);
         }
         objections.extend(find_missing_settings(client, observed).await?);
         objections.extend(check_live_policies(client, INJECTED_LABELS).await);

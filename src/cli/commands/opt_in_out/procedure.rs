@@ -4,7 +4,7 @@
 //! pod does not join, if someone else changes the label or the StatefulSet, or if nothing progresses for too long.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -21,6 +21,7 @@ use super::steps::{Goal, Progress, Step};
 use super::{POLL_INTERVAL, records, replace, replaced};
 use crate::cli::commands::jobs::parse_period;
 use crate::cli::exit::describe_error;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::k8s::metadata::{MetadataExt as _, find_by_name};
 use crate::common::k8s::pod::{Obstacle, PodExt as _};
@@ -85,7 +86,7 @@ impl Procedure {
             };
             ensure!(progressed_at.elapsed() < limit, "gave up after {} minutes: {reason}", limit.as_secs() / 60);
             if reason != shown_reason {
-                write!(io::stderr(), "{}", wrap(&format!("waiting: {reason}"), "  "))?;
+                write!(stderr(), "{}", wrap(&format!("waiting: {reason}"), "  "))?;
                 shown_reason = reason;
             }
             sleep(POLL_INTERVAL).await;
@@ -190,5 +191,5 @@ async fn finish(client: &Client, observed: &Observed, lost: usize) -> anyhow::Re
         format!("Lost: {}, as listed above.", count_of(lost, "run"))
     };
     let pods = if observed.reasons_to_leave.is_empty() { "pod" } else { "server" };
-    Ok(writeln!(io::stdout(), "Every {pods} of {} is {}. {runs}", observed.name(), observed.direction().kind_of_pod())?)
+    Ok(writeln!(stdout(), "Every {pods} of {} is {}. {runs}", observed.name(), observed.direction().kind_of_pod())?)
 }

@@ -1,7 +1,7 @@
 //! Begins the replacement of one pod: waits for a [quiet moment](quiet_moment), saves the jobs, and removes the pod or
 //! restarts its owner. [`replaced`](super::replaced) finishes it once the successor has joined.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::core::v1::Pod;
@@ -15,6 +15,7 @@ use super::quiet_moment::{self, Timetable};
 use super::steps::{Node, Step};
 use super::{POLL_INTERVAL, preflight, records, removal};
 use crate::cli::cluster::api_client::PodProxy;
+use crate::cli::terminal::output::stdout;
 use crate::cli::terminal::progress::with_progress;
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
@@ -86,10 +87,10 @@ async fn remove(
     has_runs: bool,
 ) -> anyhow::Result<Option<String>> {
     if let Manner::Restart(rollout) = &node.manner {
-        writeln!(io::stdout(), "restarting {}/{}", rollout.resource.trim_end_matches('s'), rollout.name)?;
+        writeln!(stdout(), "restarting {}/{}", rollout.resource.trim_end_matches('s'), rollout.name)?;
         return removal::restart(client, rollout).await.map(|()| None);
     }
-    writeln!(io::stdout(), "replacing {}{}", node.pod, if node.is_leader { ", the leader" } else { "" })?;
+    writeln!(stdout(), "replacing {}{}", node.pod, if node.is_leader { ", the leader" } else { "" })?;
     let own_grace = pod.spec.as_ref().and_then(|spec| u32::try_from(spec.termination_grace_period_seconds?).ok());
     let grace_seconds = own_grace.max(has_runs.then_some(GRACE_SECONDS));
     if !node.is_server {

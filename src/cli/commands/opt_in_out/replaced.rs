@@ -2,7 +2,7 @@
 //! lost. A run is lost if it was due and did not start, or if a rollout has stopped its pod.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::observe::Observed;
 use super::{quiet_moment, records};
 use crate::cli::commands::jobs::leader::{Leader, note, report_rejected, report_waiting};
+use crate::cli::terminal::output::stdout;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::text::{count_of, list_names};
 use crate::dkron::types::Job;
@@ -69,7 +70,7 @@ async fn restore_jobs(
     report_waiting(&restored.enabled)?;
     if let Some(created) = restored.created {
         report_rejected(&created.applied).with_context(|| format!("the jobs stay in the Secret {secret}"))?;
-        writeln!(io::stdout(), "restored {}, without history", count_of(created.applied.count, "job"))?;
+        writeln!(stdout(), "restored {}, without history", count_of(created.applied.count, "job"))?;
         note(
             one_off.iter().map(String::as_str),
             "restored as disabled, because it may have run; check whether it has",
@@ -110,7 +111,7 @@ async fn report_missed_runs(
         let times = quiet_moment::lost_runs(job, &executions, window.clone());
         if let Some(first) = times.first() {
             let (runs, name) = (count_of(times.len(), "run"), list_names([&*job.name]));
-            writeln!(io::stdout(), "lost: {runs} of {name}, from {first:.0}")?;
+            writeln!(stdout(), "lost: {runs} of {name}, from {first:.0}")?;
         }
         count += times.len();
     }
@@ -152,11 +153,7 @@ async fn report_killed_runs(
     runs.retain(|run| run.has_started() && is_gone(&run.node_name));
     for run in &runs {
         let (job, node) = (list_names([&*run.job_name]), list_names([&*run.node_name]));
-        writeln!(
-            io::stdout(),
-            "lost: the run of {job} from {:.0} did not succeed before {node} stopped",
-            run.started_at
-        )?;
+        writeln!(stdout(), "lost: the run of {job} from {:.0} did not succeed before {node} stopped", run.started_at)?;
     }
     Ok(runs.len())
 }

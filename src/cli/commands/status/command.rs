@@ -9,8 +9,8 @@ use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::observe_health::SETTLE_TIME;
 use crate::cli::commands::status::fetch::{fetch_all_clusters, fetch_clusters};
 use crate::cli::commands::status::{StatusReport, json, overview};
-use crate::cli::exit::{Exit, describe_error, print_before_verdict};
-use crate::cli::terminal::output::OutputFormat;
+use crate::cli::exit::{Exit, describe_error};
+use crate::cli::terminal::output::{OutputFormat, is_closed, stderr, stdout};
 use crate::cli::terminal::progress::with_progress;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -51,20 +51,23 @@ impl Status {
             };
             let (mut output, exit) = self.poll(&fetch).await?;
             if !self.watch {
-                print_before_verdict(&output)?;
+                stdout().write_all(output.as_bytes())?;
                 return Ok(exit);
             }
             let is_text = self.output == OutputFormat::Text;
             let clear = if is_text && io::stdout().is_terminal() { CLEAR_SCREEN } else { "" };
             loop {
-                writeln!(io::stdout(), "{clear}{output}")?;
+                match writeln!(io::stdout(), "{clear}{output}") {
+                    Err(error) if is_closed(&error) => return Ok(Exit::Success),
+                    written => written?,
+                }
                 tokio::time::sleep(WATCH_INTERVAL).await;
                 // Show errors and keep polling, because an outage is exactly when users watch.
                 output = match self.poll(&fetch).await {
                     Ok((output, _)) => output,
                     Err(error) if is_text => describe_error(&error) + "\n",
                     Err(error) => {
-                        writeln!(io::stderr(), "{}", describe_error(&error))?;
+                        writeln!(stderr(), "{}", describe_error(&error))?;
                         String::new()
                     }
                 };

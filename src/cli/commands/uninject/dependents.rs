@@ -7,15 +7,28 @@ use serde_json::Value;
 use super::{agents, policies};
 use crate::cli::cluster::api_client::collections::{Collection, Collections};
 use crate::cli::cluster::api_client::{PodProxy, list_in};
+use crate::cli::commands::jobs::read::is_restore_unfinished;
 use crate::common::text::list_names;
 use crate::dkron::Dkron;
 use crate::dkron::types::Job;
 use crate::injection::KnownCluster;
 use crate::job_definitions::restore_mark::Mark;
 
-/// Returns an objection if dkron-ha has disabled jobs. Without the sidecar, nothing would enable them or remind of them.
-pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {
-    let jobs = Dkron(&PodProxy::to_dkron(client, server)).jobs().await?;
+/// Returns an objection if dkron-ha has disabled jobs, or has yet to restore some. Without the sidecar, nothing would
+/// bring them back or remind of them.
+pub async fn find_dependent_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {
+    let dkron = PodProxy::to_dkron(client, server);
+    let (jobs, is_restoring) =
+        tokio::join!(async { Dkron(&dkron).jobs().await }, is_restore_unfinished(client, server));
+    let jobs = jobs?;
+    let mut found = describe_disabled(&jobs);
+    if is_restoring? {
+        found.push("the backup is not fully restored, so jobs would be lost; see `dkron-ha status`".into());
+    }
+    Ok((!found.is_empty()).then(|| found.join("; ")))
+}
+
+fn describe_disabled(jobs: &[Job]) -> Vec<String> {
     let describe = |is_affected: fn(&Job) -> bool, state: &str, fix: &str| {
         let names = list_names(jobs.iter().filter(|job| is_affected(job)).map(|job| &*job.name));
         (!names.is_empty()).then(|| format!("these jobs {state}, and would stay disabled: {names}; {fix}"))
@@ -43,8 +56,7 @@ pub async fn find_disabled_jobs(client: &Client, server: &Pod) -> anyhow::Result
             "run `dkron-ha jobs restore --enable` or `--discard`",
         ),
     ];
-    let found: Vec<_> = found.into_iter().flatten().collect();
-    Ok((!found.is_empty()).then(|| found.join("; ")))
+    found.into_iter().flatten().collect()
 }
 
 /// Returns warnings about the network policies of the namespace. A user who may not list them can still opt out.

@@ -4,7 +4,7 @@
 //! If the cluster works, the command replaces the pods itself, as `opt-out` does. If it cannot, for example because no
 //! leader answers, it only changes the StatefulSet, and leaves the pods to Kubernetes.
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -15,7 +15,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::dependents::{check_live_agents, check_live_policies, find_disabled_jobs};
+use super::dependents::{check_live_agents, check_live_policies, find_dependent_jobs};
 use super::{Uninject, policies, print_warnings, rollback};
 use crate::cli::cluster::api_client::{self, list_in};
 use crate::cli::cluster::observe_health::may_be_opted_in;
@@ -25,6 +25,7 @@ use crate::cli::commands::opt_in_out::observe::Observed;
 use crate::cli::commands::opt_in_out::preflight::{UNFINISHED_ROLLOUT, find_protections, may_replace_pods};
 use crate::cli::commands::opt_in_out::set_change::SetChange;
 use crate::cli::commands::opt_in_out::steps::{Direction, Goal};
+use crate::cli::terminal::output::stdout;
 use crate::clusters::{DkronSet, NamespaceObjects};
 use crate::common::config::options::Role;
 use crate::common::k8s::manifest;
@@ -94,7 +95,7 @@ impl Uninject {
         if self.dry_run {
             let mut stored = change.apply(client, true).await?;
             json_patch::merge(&mut stored, &json!({"metadata": {"managedFields": null}, "status": null}));
-            return Ok(io::stdout().write_all(manifest::to_yaml(&stored.to_string())?.as_bytes())?);
+            return Ok(stdout().write_all(manifest::to_yaml(&stored.to_string())?.as_bytes())?);
         }
         if let Some(observed) = &observed {
             change.hold_rollout();
@@ -102,7 +103,7 @@ impl Uninject {
         } else {
             change.apply(client, false).await?;
         }
-        Ok(writeln!(io::stdout(), "statefulset.apps/{name} uninjected")?)
+        Ok(writeln!(stdout(), "statefulset.apps/{name} uninjected")?)
     }
 
     /// Returns warnings, and fails at an objection, unless `--force` or `--dry-run` turns that into a warning.
@@ -130,7 +131,7 @@ impl Uninject {
         let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name));
         let leader = observed.and_then(Observed::leader);
         if let Some(server) = leader.or(servers.max_by_key(|pod| pod.metadata.is_leader())) {
-            match timeout(JOB_LIST_TIMEOUT, find_disabled_jobs(client, server)).await {
+            match timeout(JOB_LIST_TIMEOUT, find_dependent_jobs(client, server)).await {
                 Ok(Ok(Some(objection))) => objections.push(objection),
                 Ok(Ok(None)) if leader.is_some() || server.metadata.is_leader() => {}
                 _ => warnings.push(UNCHECKED_WAITS.into()),

@@ -17,6 +17,7 @@ use crate::cli::cluster::kubeconfig::ClusterFlags;
 use crate::cli::cluster::select::strip_kind_prefix;
 use crate::cli::exit::Exit;
 use crate::cli::input::read_documents;
+use crate::cli::terminal::output::{stderr, stdout};
 use crate::common::k8s::manifest;
 use crate::injection::uninject::uninject;
 
@@ -48,10 +49,6 @@ pub struct Uninject {
 }
 
 impl Uninject {
-    pub fn changes_cluster(&self) -> bool {
-        self.set.is_some() && !self.dry_run
-    }
-
     pub fn run(self) -> anyhow::Result<Exit> {
         match self.set.as_deref().map(strip_kind_prefix) {
             Some(name) => {
@@ -76,10 +73,10 @@ impl Uninject {
         }
         let output = manifest::write(&documents)?;
         print_warnings(&warnings)?;
-        Ok(io::stdout().write_all(output.as_bytes())?)
+        Ok(stdout().write_all(output.as_bytes())?)
     }
 }
 
 fn print_warnings(warnings: &[String]) -> io::Result<()> {
-    warnings.iter().try_for_each(|warning| writeln!(io::stderr(), "Warning: {warning}"))
+    warnings.iter().try_for_each(|warning| writeln!(stderr(), "Warning: {warning}"))
 }

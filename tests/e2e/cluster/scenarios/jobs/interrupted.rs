@@ -14,7 +14,7 @@ use test_support::wait::wait_until;
 use crate::cluster::Cluster;
 use crate::ledger::{self, Ledger};
 use crate::report::RowExt as _;
-use crate::scenarios::job_recovery::scale;
+use crate::scenarios::job_recovery::{run_cli, scale};
 use crate::scenarios::{STARTUP_TIMEOUT, seconds};
 use crate::servers::Servers;
 
@@ -49,6 +49,8 @@ pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     fixture.wait_for_event("JobsCopyFailed", "DKHA-407")?;
     wait_until("five minutes to pass", seconds(310), || Ok((elected_at.elapsed() > seconds(300)).then_some(())))?;
     ensure!(job_definitions(servers)?.is_empty(), "jobs were restored although access to the backup was revoked");
+    let refusal = run_cli(servers, &["opt-out", "--dry-run"])?.expect_failure()?;
+    ensure!(refusal.contains("the backup is not fully restored"), "{refusal}");
     servers.run_kubectl(&["delete", "rolebinding", "dkron-ha-jobs"])?;
     // The controller only watches RoleBindings with its `managed-by` label, so it misses the deletion of the sidecar's
     // RoleBinding, from which that label was removed. Annotate the StatefulSet to trigger a reconcile, which recreates

@@ -281,6 +281,12 @@ impl ProcessTable {
         self.signal_receiver(command).is_some_and(|process| process.catches(signal))
     }
 
+    /// Whether dkron writes only to the pipes that `command` writes to.
+    pub fn has_output_of(&self, dkron: DkronPid, command: Pid) -> bool {
+        let (Some(dkron), Some(command)) = (self.get(dkron.id().pid), self.get(command)) else { return false };
+        dkron.details.output_pipes.iter().all(|pipe| pipe.is_some() && command.details.output_pipes.contains(pipe))
+    }
+
     /// Whether the command would end with dkron, or start it again, without disturbing an application. `setup` is the
     /// time from the command's start to that of its first dkron.
     pub fn restartable(&self, command: Pid, DkronPid(id): DkronPid, setup: &Range<Duration>) -> Restartable {

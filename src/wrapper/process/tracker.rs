@@ -381,21 +381,28 @@ impl Tracker {
         let is_suspended = self.command == CommandState::Suspended;
         if self.is_stop_due(stop, reading) {
             self.command = CommandState::Signalled;
+            let mut effects = vec![Effect::SignalCommand(command, stop.signal)];
             if is_suspended {
-                // An init program might pass the signal on only after the script has resumed.
-                return vec![
-                    Effect::SignalCommand(receiver.id.pid, stop.signal),
-                    Effect::ResumeScript(receiver.id.pid),
-                ];
+                effects.push(Effect::ResumeScript(command));
             }
-            return vec![Effect::SignalCommand(command, stop.signal)];
+            return effects;
         }
         // dkron may exit at any moment from now on. A script would exit with it, and its trap would never run.
-        if !is_suspended && self.is_waiting_script(table) && table.has_handler(command, stop.signal) {
+        if !is_suspended && self.may_suspend(stop.signal, table) {
             self.command = CommandState::Suspended;
-            return vec![Effect::SuspendScript(receiver.id.pid)];
+            return vec![Effect::SuspendScript(command)];
         }
         Vec::new()
+    }
+
+    /// Whether the command is a script with a trap for `signal`, on which neither dkron nor a job depends.
+    fn may_suspend(&self, signal: Signal, table: &ProcessTable) -> bool {
+        let command = self.process.pid;
+        // An init program might pass the signal on only after the script has resumed.
+        let is_direct = table.signal_receiver(command).is_some_and(|receiver| receiver.id.pid == command);
+        // A script that has redirected dkron's output may be reading it.
+        let shares_output = self.dkron().is_some_and(|dkron| table.has_output_of(dkron, command));
+        is_direct && shares_output && self.is_waiting_script(table) && table.has_handler(command, signal)
     }
 
     /// Whether the command is a script that does nothing but wait for a dkron that the wrapper has signalled.

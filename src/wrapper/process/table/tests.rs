@@ -28,7 +28,7 @@ pub fn table(text: &str) -> ProcessTable {
             has_script_variable: words.contains(&"+script"),
             job: words.contains(&"+job").then(|| "bill".into()),
             input_pipe: pipe('<'),
-            output_pipes: [pipe('>'), None],
+            output_pipes: [pipe('>'); 2],
         };
         Process {
             id: id(number(0)),

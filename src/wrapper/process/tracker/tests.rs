@@ -150,16 +150,23 @@ fn an_application_is_signalled_when_the_jobs_have_ended_or_the_time_is_up() {
 
 #[test]
 fn a_script_with_a_trap_cannot_exit_with_dkron_before_it_has_its_signal() {
-    let job = "11 4 dkron shell, 12 11 sh +job";
-    for (command, script) in [("2 1 sh +traps", 2), ("2 1 tini, 3 2 sh +traps", 3)] {
-        let busy = &format!("{command}, 4 {script} dkron agent, {job}");
-        let mut harness = Harness::stopping(busy);
-        assert_eq!(harness.terminate(busy), [SuspendScript(pid(script)), SignalDkron(dkron(4), Signal::TERM)]);
-        assert_eq!(harness.observe(busy), []);
-        assert_eq!(
-            harness.observe(command),
-            [GONE, SignalCommand(pid(script), Signal::INT), ResumeScript(pid(script))]
-        );
+    let busy = "2 1 sh +traps >1, 3 2 dkron agent >1, 11 3 dkron shell, 12 11 sh +job";
+    let mut harness = Harness::stopping(busy);
+    assert_eq!(harness.terminate(busy), [SuspendScript(pid(2)), SignalDkron(dkron(3), Signal::TERM)]);
+    assert_eq!(harness.observe(busy), []);
+    assert_eq!(harness.observe("2 1 sh +traps"), [GONE, stop_of_command(), ResumeScript(pid(2))]);
+}
+
+#[test]
+fn a_script_is_not_suspended_if_it_may_read_dkrons_output_or_runs_under_an_init_program() {
+    for processes in [
+        "2 1 sh +traps <2 >1, 4 2 dkron agent >2",
+        "2 1 sh +traps, 4 2 dkron agent",
+        "2 1 tini >1, 3 2 sh +traps >1, 4 3 dkron agent >1",
+        "2 1 sh >1, 4 2 dkron agent >1",
+    ] {
+        let busy = &format!("{processes}, 11 4 dkron shell, 12 11 sh +job");
+        assert_eq!(Harness::stopping(busy).terminate(busy), [SignalDkron(dkron(4), Signal::TERM)], "{processes}");
     }
 }
 

@@ -177,7 +177,7 @@ async fn diff_shows_only_the_changed_fields_and_hides_what_may_be_a_password() {
 }
 
 #[tokio::test]
-async fn a_pruned_job_that_stays_in_the_backup_is_deleted_again_after_a_restore() {
+async fn a_prune_that_the_backup_lacks_warns_and_gives_up_the_name() {
     let cluster = Cluster::with_jobs(&json!([])).await;
     cluster.ok(&APPLY, file_of(&["kept", "old"])).await;
     let backup = cluster.state().api.jobs.clone();
@@ -187,9 +187,10 @@ async fn a_pruned_job_that_stays_in_the_backup_is_deleted_again_after_a_restore(
     assert!(prune.stderr.contains("could bring the deleted jobs back"), "{prune:?}");
     assert_eq!(cluster.summary(), "kept");
 
+    // Someone else creates a job of that name.
     cluster.state().api.jobs = backup;
-    cluster.run(&PRUNE, file_of(&["kept"])).await;
-    assert_eq!(cluster.summary(), "kept");
+    cluster.ok(&PRUNE, file_of(&["kept"])).await;
+    assert_eq!(cluster.summary(), "kept old");
 }
 
 #[tokio::test]

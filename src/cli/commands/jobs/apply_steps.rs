@@ -183,15 +183,13 @@ impl Transaction<'_> {
         self.save(&input, &wanted, &input.plan(&wanted)).await.map(drop)
     }
 
-    /// Waits until the backup lacks the deleted jobs, and then removes them from the record. If that wait fails, they
-    /// stay in it, so that the next apply deletes those that a restore has brought back.
+    /// Waits until the backup lacks the deleted jobs, and then removes them from the record. It also removes them if
+    /// that wait fails, because the next apply would otherwise delete any new job of the same name.
     async fn forget_deleted(&mut self, checked: &Checked<'_>, committed: Owned) -> anyhow::Result<()> {
         let existing = plan::by_name(&checked.input.existing.jobs);
         let is_left = |name: &&str| existing.contains_key(name) && !checked.wanted.pruned.contains(*name);
-        let (mut left, deleted): (BTreeSet<_>, _) = committed.deleting.iter().map(String::as_str).partition(is_left);
-        if !self.has_left_backup(&deleted).await? {
-            left.extend(deleted);
-        }
+        let (left, deleted) = committed.deleting.iter().map(String::as_str).partition(is_left);
+        self.has_left_backup(&deleted).await?;
         let finished = checked.owners.clone().with(checked.owner, committed.clone().finish(&left));
         self.record
             .write(finished)

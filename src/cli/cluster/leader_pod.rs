@@ -77,7 +77,7 @@ async fn ask(client: &Client, pod: &Pod) -> Option<bool> {
 /// Tells the user which cluster a command is going to change.
 ///
 /// # Errors
-/// Fails if standard error is closed.
+/// Fails if standard error cannot be written to.
 pub fn announce_cluster(client: &Client, leader: &Pod) -> io::Result<()> {
     writeln!(stderr(), "Cluster: {}/{}", client.default_namespace(), cluster_name(leader).unwrap_or_default())
 }

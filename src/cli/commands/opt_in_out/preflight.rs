@@ -133,7 +133,7 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
     // After an opt-out, the cluster must work without dkron-ha.
     if direction == Direction::Out {
         if let Some(leader) = observed.leader() {
-            objections.extend(find_dependent_jobs(client, leader).await?);
+            objections.extend(find_dependent_jobs(client, leader, true).await?);
         }
         objections.extend(find_missing_settings(client, observed).await?);
         objections.extend(check_live_policies(client, INJECTED_LABELS).await);

@@ -16,14 +16,16 @@ use crate::job_definitions::restore_mark::Mark;
 
 /// Returns an objection if dkron-ha has disabled jobs, or has yet to restore some. Without the sidecar, nothing would
 /// bring them back or remind of them.
-pub async fn find_dependent_jobs(client: &Client, server: &Pod) -> anyhow::Result<Option<String>> {
-    let dkron = PodProxy::to_dkron(client, server);
-    let (jobs, is_restoring) =
-        tokio::join!(async { Dkron(&dkron).jobs().await }, is_restore_unfinished(client, server));
+pub async fn find_dependent_jobs(client: &Client, server: &Pod, is_leader: bool) -> anyhow::Result<Option<String>> {
+    let proxy = PodProxy::to_dkron(client, server);
+    let dkron = Dkron(&proxy);
+    // Only the leader's sidecar knows about the restore. If its answer is missing, the other objections still count.
+    let is_restoring = async { is_leader && is_restore_unfinished(client, server).await.unwrap_or(true) };
+    let (jobs, is_restoring) = tokio::join!(dkron.jobs(), is_restoring);
     let jobs = jobs?;
     let mut found = describe_disabled(&jobs);
-    if is_restoring? {
-        found.push("the backup is not fully restored, so jobs would be lost; see `dkron-ha status`".into());
+    if is_restoring {
+        found.push("the backup may not be fully restored, so jobs could be lost; see `dkron-ha status`".into());
     }
     Ok((!found.is_empty()).then(|| found.join("; ")))
 }

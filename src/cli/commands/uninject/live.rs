@@ -131,9 +131,10 @@ impl Uninject {
         let servers = pods.iter().filter(|pod| pod.metadata.server_of() == Some(name));
         let leader = observed.and_then(Observed::leader);
         if let Some(server) = leader.or(servers.max_by_key(|pod| pod.metadata.is_leader())) {
-            match timeout(JOB_LIST_TIMEOUT, find_dependent_jobs(client, server)).await {
+            let is_leader = leader.is_some() || server.metadata.is_leader();
+            match timeout(JOB_LIST_TIMEOUT, find_dependent_jobs(client, server, is_leader)).await {
                 Ok(Ok(Some(objection))) => objections.push(objection),
-                Ok(Ok(None)) if leader.is_some() || server.metadata.is_leader() => {}
+                Ok(Ok(None)) if is_leader => {}
                 _ => warnings.push(UNCHECKED_WAITS.into()),
             }
         }

@@ -50,7 +50,7 @@ pub fn retries_a_failing_restore(cluster: &Cluster) -> Result<()> {
     wait_until("five minutes to pass", seconds(310), || Ok((elected_at.elapsed() > seconds(300)).then_some(())))?;
     ensure!(job_definitions(servers)?.is_empty(), "jobs were restored although access to the backup was revoked");
     let refusal = run_cli(servers, &["opt-out", "--dry-run"])?.expect_failure()?;
-    ensure!(refusal.contains("the backup is not fully restored"), "{refusal}");
+    ensure!(refusal.contains("the backup may not be fully restored"), "{refusal}");
     servers.run_kubectl(&["delete", "rolebinding", "dkron-ha-jobs"])?;
     // The controller only watches RoleBindings with its `managed-by` label, so it misses the deletion of the sidecar's
     // RoleBinding, from which that label was removed. Annotate the StatefulSet to trigger a reconcile, which recreates

@@ -5,6 +5,8 @@ step_cluster() {
   has jq envsubst || install_debian jq gettext-base || { skip cluster "jq or envsubst is not installed"; return; }
   if ! is_level default; then
     has_image cluster || return
+    # The benchmark of the commands needs GNU time.
+    is_level release || [ -x /usr/bin/time ] || install_debian time
     is_level figures || install_optional_cluster_tools
     local name=cluster${DKRON_HA_BATCH:+_$DKRON_HA_BATCH}${DKRON_HA_SHARD:+_${DKRON_HA_SHARD%/*}}
     check_build "$name" run_resumable_cluster_suite "$name"

@@ -118,7 +118,7 @@ pub fn runs_of(ledger: &Ledger, job: &str) -> Vec<Run> {
     ledger.runs().into_iter().filter(|run| run.job == job).collect()
 }
 
-struct Event {
+pub struct Event {
     message: String,
     /// When the Event last occurred, as Unix time.
     time: Duration,
@@ -146,7 +146,7 @@ fn events(servers: &Servers<'_>, reason: &str) -> Result<Vec<Event>> {
     all.iter().filter(|event| event["reason"] == reason).map(parse).collect()
 }
 
-fn wait_for_event(servers: &Servers<'_>, reason: &str, job: &str) -> Result<Event> {
+pub fn wait_for_event(servers: &Servers<'_>, reason: &str, job: &str) -> Result<Event> {
     wait_until(&format!("a {reason} Event that names {job}"), seconds(120), || {
         Ok(events(servers, reason)?.into_iter().find(|event| event.names_job(job)))
     })
@@ -174,7 +174,7 @@ fn expect_cli_error(servers: &Servers<'_>, arguments: &[&str], code: &str) -> Re
 }
 
 /// Waits until `dkron-ha status` lists the job as blocked, and returns that command's output.
-fn wait_for_blocked_status(servers: &Servers<'_>, job: &str) -> Result<Output> {
+pub fn wait_for_blocked_status(servers: &Servers<'_>, job: &str) -> Result<Output> {
     let mut last_output = String::new();
     let result = wait_until(&format!("`dkron-ha status` to list {job} as blocked"), seconds(60), || {
         let output = run_cli(servers, &["status", "-o", "json"])?;

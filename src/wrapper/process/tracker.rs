@@ -395,7 +395,7 @@ impl Tracker {
         Vec::new()
     }
 
-    /// Whether the command is a script with a trap for `signal`, on which neither dkron nor a job depends.
+    /// Whether the command is a script with a trap for `signal`, and dkron does not need it in order to exit.
     fn may_suspend(&self, signal: Signal, table: &ProcessTable) -> bool {
         let command = self.process.pid;
         // An init program might pass the signal on only after the script has resumed.

@@ -19,7 +19,7 @@ use crate::job_definitions::restore_mark::Mark;
 pub async fn find_dependent_jobs(client: &Client, server: &Pod, is_leader: bool) -> anyhow::Result<Option<String>> {
     let proxy = PodProxy::to_dkron(client, server);
     let dkron = Dkron(&proxy);
-    // Only the leader's sidecar knows about the restore. If its answer is missing, the other objections still count.
+    // Only the leader's sidecar knows about the restore. A failure to find out is an objection too.
     let is_restoring = async { is_leader && is_restore_unfinished(client, server).await.unwrap_or(true) };
     let (jobs, is_restoring) = tokio::join!(dkron.jobs(), is_restoring);
     let jobs = jobs?;

@@ -36,8 +36,8 @@ use crate::injection::uninject::{has_join_configuration, uninject_live};
 
 const JOB_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
-const UNCHECKED_WAITS: &str = "no leader has listed the jobs; after the rollout, run `dkron-ha jobs list`, and \
-    `dkron-ha jobs unblock` for each job that is waiting, because plain dkron leaves those disabled";
+const UNCHECKED_WAITS: &str = "no leader has listed the jobs; after the rollout, check in `dkron-ha jobs list` that \
+    none is missing, and run `dkron-ha jobs unblock` for each that is waiting, because plain dkron leaves those disabled";
 
 /// The warning if the command does not replace the servers itself.
 const ORDINARY_ROLLOUT: &str = "no leader answers, or the pods may not be evicted, so replacing them is left to their \

@@ -272,6 +272,11 @@ impl Observed {
         self.pods.iter().zip(&self.nodes).find_map(|(pod, node)| node.is_leader.then_some(pod))
     }
 
+    /// The leader, unless an interrupted command has deleted its pod. That one can stop answering at any moment.
+    pub fn lasting_leader(&self) -> Option<&Pod> {
+        self.leader().filter(|pod| self.saved.is_none() || !pod.metadata.is_terminating())
+    }
+
     pub fn progress(&self) -> Progress<'_> {
         let (replicas, pending) = (self.set.ordinals().len(), self.saved.as_ref().map(|saved| &saved.replacement));
         Progress { direction: self.direction(), nodes: &self.nodes, replicas, pending, now: Timestamp::now() }

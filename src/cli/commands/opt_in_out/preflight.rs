@@ -76,7 +76,7 @@ pub async fn describe(client: &Client, observed: &Observed) -> anyhow::Result<St
     for reason in &observed.reasons_to_leave {
         writeln!(plan, "Replace the other agents yourself: {reason}.")?;
     }
-    if let Some(leader) = observed.leader() {
+    if let Some(leader) = observed.lasting_leader() {
         writeln!(plan, "{}", describe_jobs(client, leader).await?)?;
     }
     Ok(plan)
@@ -132,7 +132,7 @@ pub async fn find_objections(client: &Client, observed: &Observed) -> anyhow::Re
 
     // After an opt-out, the cluster must work without dkron-ha.
     if direction == Direction::Out {
-        if let Some(leader) = observed.leader() {
+        if let Some(leader) = observed.lasting_leader() {
             objections.extend(find_dependent_jobs(client, leader, true).await?);
         }
         objections.extend(find_missing_settings(client, observed).await?);

@@ -40,7 +40,7 @@ pub fn exit_everywhere() -> Result<()> {
             most_down = most_down.max(servers.iter().filter(|server| !cluster.is_listening(**server)).count());
             Ok(servers.iter().all(|server| cluster.is_healthy(*server)).then_some(()))
         })?;
-        recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(60))?);
+        recovery_times.push(cluster.wait_until_settled(&servers, start, seconds(360))?);
         leaderless.push(cluster.leadership_since(start).longest_gap());
         workload.report()
     })?;

@@ -74,11 +74,19 @@ pub fn a_graceful_stop_saves_last(cluster: &Cluster) -> Result<()> {
         let leader = wait_for_leader(&fixture.servers)?;
         let corrected = json!({"schedule": EACH_SECOND, "executor_config": {"command": record_run("corrected")}});
         let disabled = json!({"schedule": EACH_SECOND, "disabled": true});
-        fixture.delete_job("deleted")?;
-        for job in [custom_job("disabled", &disabled), custom_job("edited", &corrected), tick("added")] {
-            jobs::send(leader, &job)?;
-        }
-        fixture.jobs = job_definitions(&fixture.servers)?;
+        let wanted = [tick("added"), custom_job("disabled", &disabled), custom_job("edited", &corrected)];
+        // At the start of each run, dkron saves the job as it has just read it, which undoes a change in between.
+        fixture.jobs = wait_until("dkron to keep the changes", seconds(60), || {
+            if names(&job_definitions(&fixture.servers)?).contains(&"deleted") {
+                fixture.delete_job("deleted")?;
+            }
+            wanted.iter().try_for_each(|job| jobs::send(leader, job))?;
+            let stored = job_definitions(&fixture.servers)?;
+            let is_kept = names(&stored) == names(&wanted)
+                && stored[1]["disabled"] == true
+                && stored[2]["executor_config"] == wanted[2]["executor_config"];
+            Ok(is_kept.then_some(stored))
+        })?;
         fixture.servers.delete_and_wait(&["--all"])?;
         let runs_before = WITHDRAWN.map(|job| fixture.run_times(job));
 

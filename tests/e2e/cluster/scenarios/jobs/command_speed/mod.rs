@@ -52,13 +52,12 @@ fn start<'c>(cluster: &'c Cluster, manifest: &str, count: usize) -> Result<Bench
     Benchmark::new(servers, count)
 }
 
-/// Returns a JSON list of jobs that are not due soon. They differ in size and time zone, and every seventh is a child.
+/// Returns a JSON list of jobs that are not due soon. They differ in size and schedule, and every seventh is a child.
 fn varied_jobs(count: usize) -> String {
     let mut random = fastrand::Rng::with_seed(7);
     let job = |number: usize| {
         let mut fields = json!({
             "schedule": format!("0 {} {} 29 2 *", random.u8(..60), random.u8(..24)),
-            "timezone": random.choice(["UTC", "Europe/Berlin", "America/New_York", "Asia/Tokyo"]),
             "concurrency": if number.is_multiple_of(4) { "forbid" } else { "allow" },
             "retries": random.u8(..3),
             "metadata": {"team": "x".repeat(random.usize(..200))},

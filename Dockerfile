@@ -1,6 +1,6 @@
 # Builds the dkron-ha image for the architecture of the machine, amd64 or arm64:
 #
-#   docker build -t dkron-ha:0.9.0 .
+#   docker build -t dkron-ha:0.10.0 .
 #
 # Releases are built by image/release instead, which also adds SBOMs. See image/README.md.
 

@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.9.0 is pushed. image/README.md lists the variables and secrets that it needs.
+# Publishes a release when a tag such as v0.10.0 is pushed. image/README.md lists the variables and secrets that it needs.
 name: Release
 
 on:

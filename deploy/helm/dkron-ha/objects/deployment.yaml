@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: dkron-ha
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: dkron-ha
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 spec:
   replicas: 2
   selector:
@@ -26,7 +26,7 @@ spec:
         app.kubernetes.io/name: dkron-ha
         app.kubernetes.io/component: webhook
         app.kubernetes.io/part-of: dkron-ha
-        app.kubernetes.io/version: "0.9.0"
+        app.kubernetes.io/version: "0.10.0"
     spec:
       serviceAccountName: dkron-ha
       automountServiceAccountToken: true
@@ -59,7 +59,7 @@ spec:
             app.kubernetes.io/component: webhook
       containers:
       - name: dkron-ha
-        image: dkron-ha:0.9.0
+        image: dkron-ha:0.10.0
         imagePullPolicy: IfNotPresent
         command:
         - /usr/local/bin/dkron-ha

@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/name: dkron-ha
     app.kubernetes.io/component: webhook
     app.kubernetes.io/part-of: dkron-ha
-    app.kubernetes.io/version: "0.9.0"
+    app.kubernetes.io/version: "0.10.0"
 webhooks:
 - name: pods.injection.dkron-ha.io
   admissionReviewVersions:

@@ -24,7 +24,7 @@ use super::seconds;
 const CERTIFICATES_PAGE: &str = include_str!("../../../../docs/certificates.md");
 
 /// The image name in the commands of docs/certificates.md.
-const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.9.0";
+const DOCUMENTED_IMAGE: &str = "registry.example/dkron-ha:0.10.0";
 
 /// The name of both the Certificate and the Secret of the CA that cert-manager manages.
 const CA_NAME: &str = "dkron-ha-cert-manager-ca";

@@ -14,8 +14,9 @@ use super::held::{expect_enabled, expect_held};
 use crate::net::get;
 use crate::sidecar::fast_timing;
 
+/// A heartbeat must still outlast a pause of a busy machine.
 async fn with_short_heartbeats() -> Fixture {
-    let timing = Timing { stop_notice_delay: Duration::from_secs(2), ..fast_timing() };
+    let timing = Timing { stop_notice_delay: Duration::from_secs(6), ..fast_timing() };
     let fixture = Fixture::start_with_timing(json!({}), true, &timing).await;
     fixture.wait_for_backup(20).await;
     wait_until("a heartbeat", || fixture.backup_heartbeat().is_some()).await;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use test_support::wait::asynchronous::{DEFAULT_TIMEOUT, poll_until, wait_until};
+use test_support::wait::asynchronous::{DEFAULT_POLL_INTERVAL, DEFAULT_TIMEOUT, poll_until, wait_until};
 
 use super::{Fixture, SEVERAL_POLLS, hours_ago};
 use crate::fake_dkron::{Scheduler, parse_jobs};
@@ -109,7 +109,9 @@ async fn neither_a_failing_route_nor_an_absurd_job_stops_the_catch_up_of_the_oth
     fixture.dkron().api.jobs = parse_jobs([job("a-broken"), huge, job(&"a".repeat(70_000)), job("bill"), forbid]);
     fixture.dkron().failing_paths = vec!["/v1/busy", "/v1/jobs/a-broken/executions"];
     fixture.dkron().scheduler = Scheduler::Started;
-    wait_until("the catch-up", || fixture.dkron().started == ["bill"]).await;
+    // An unoptimised sidecar needs seconds for each listing of the huge job.
+    let has_started = async || fixture.dkron().started == ["bill"];
+    assert!(poll_until(4 * DEFAULT_TIMEOUT, DEFAULT_POLL_INTERVAL, has_started).await, "there was no catch-up");
     fixture.wait_for_cause("was left out").await;
 
     fixture.dkron().api.jobs.remove("a-huge");

@@ -194,6 +194,20 @@ async fn a_prune_that_the_backup_lacks_warns_and_gives_up_the_name() {
 }
 
 #[tokio::test]
+async fn a_team_is_told_when_it_adopts_a_job_and_when_its_prune_needs_consent() {
+    let cluster = Cluster::with_jobs(&json!([job("legacy", &json!({}))])).await;
+    let as_team = async |command: &[&str], names: &[&str]| {
+        cluster.run(&[command, &["--owner", "reports"]].concat(), file_of(names)).await.stderr
+    };
+    for (command, is_told) in [(&DIFF[..], true), (&APPLY, true), (&APPLY, false)] {
+        let notes = as_team(command, &["legacy", "new"]).await;
+        assert_eq!(notes.contains("legacy: exists without an owner, and passes to reports"), is_told, "{notes}");
+    }
+    let notes = as_team(&DIFF, &["other"]).await;
+    assert!(notes.contains("needs --yes"), "{notes}");
+}
+
+#[tokio::test]
 async fn a_closed_output_neither_ends_nor_fails_a_command() {
     let cluster = Cluster::with_jobs(&json!([job("old", &json!({}))])).await;
     let export = cluster.run_with_closed_output(&["export"], "").await;

@@ -126,7 +126,8 @@ impl NamespaceSnapshot<'_> {
             Some(value) => format!("the label {} is {value:?}, not {:?}", label::INJECTION, label::INJECTION_ENABLED),
             None => format!("the namespace lacks the label {opt_in_label}"),
         };
-        Ok(fault(&problem, &format!("kubectl label --overwrite namespace {name} {opt_in_label}")))
+        let command = format!("kubectl label --overwrite namespace {name} {opt_in_label}");
+        Ok(fault(&problem, &format!("if dkron is running there, dkron-ha opt-in -n {name}; otherwise {command}")))
     }
 
     fn objects(&self) -> ApiResult<NamespaceObjects<'_>> {

@@ -130,9 +130,8 @@ impl Apply {
 
     fn show_dry_run(&self, checked: &Checked<'_>) -> anyhow::Result<()> {
         print_plan(checked, " (dry run)")?;
-        let large = checked.input.find_large_prune(checked.wanted, checked.plan);
-        if !self.yes && !large.is_empty() {
-            writeln!(stderr(), "{} A real apply asks first, or needs --yes.", describe_large_prune(checked, &large))?;
+        if !self.yes {
+            warn_of_large_prune(checked)?;
         }
         Ok(())
     }
@@ -142,9 +141,12 @@ impl JobFiles {
     /// Runs `jobs diff`.
     pub async fn diff(&self, client: &Client, shows_secrets: bool) -> anyhow::Result<Exit> {
         let jobs = self.read()?;
-        let show = async |session: Session<'_>| {
-            self.check(&jobs, session, async |checked, _| diff::print(checked, shows_secrets)).await
+        let print = async |checked: &Checked<'_>, _: Transaction<'_>| {
+            let exit = diff::print(checked, shows_secrets)?;
+            warn_of_large_prune(checked)?;
+            Ok(exit)
         };
+        let show = async |session: Session<'_>| self.check(&jobs, session, print).await;
         read_jobs(client, self.set.as_deref(), show).await
     }
 
@@ -185,6 +187,12 @@ impl JobFiles {
         let finished = wanted.finished.iter().map(String::as_str).chain(plan.finished.iter().copied());
         note(finished, "not created, because this ephemeral job has probably run; to run it, give it a new schedule")?;
         note(plan.not_children.iter().copied(), "listed as a dependent, but only parent_job makes a job a child")?;
+        if self.owner != DEFAULT_OWNER {
+            let names = input.names();
+            let existing = input.existing.jobs.iter().map(|job| &*job.name);
+            let adopted = existing.filter(|name| names.contains(name) && !input.owned.has(name));
+            note(adopted, &format!("exists without an owner, and passes to {}, who can then prune it", self.owner))?;
+        }
 
         let checked = Checked { owner: &self.owner, owners: &owners, input, wanted: &wanted, plan: &plan };
         act(&checked, Transaction { writer, record }).await
@@ -198,11 +206,19 @@ impl JobFiles {
         let existing: BTreeSet<_> = existing.jobs.iter().map(|job| &*job.name).collect();
         let describe = |job: &FileJob| {
             let other = owners.find_other(&self.owner, job.text("name"), existing.contains(job.text("name")))?;
-            let fix = format!("give it another name, or pass --take-over to move it to {}", self.owner);
+            let fix = format!("check --owner, give it another name, or pass --take-over to move it to {}", self.owner);
             Some(Mistake::new(job, format!("it belongs to the owner {}; {fix}", list_names([other]))))
         };
         files.iter().filter_map(describe).collect()
     }
+}
+
+fn warn_of_large_prune(checked: &Checked<'_>) -> anyhow::Result<()> {
+    let large = checked.input.find_large_prune(checked.wanted, checked.plan);
+    if !large.is_empty() {
+        writeln!(stderr(), "{} A real apply asks first, or needs --yes.", describe_large_prune(checked, &large))?;
+    }
+    Ok(())
 }
 
 fn describe_large_prune(checked: &Checked<'_>, jobs: &BTreeSet<&str>) -> String {

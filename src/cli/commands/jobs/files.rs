@@ -38,7 +38,8 @@ pub fn read_wanted(paths: &[PathBuf], prunes: bool) -> anyhow::Result<Vec<FileJo
     for input in read_inputs(paths)? {
         let found = parse(&input)?;
         let name = printable(&input.name);
-        ensure!(!prunes || !found.is_empty(), "{name}: the input has no job; to prune its jobs, remove it");
+        let fix = "to prune its jobs, remove it, but delete an owner's last jobs in dkron";
+        ensure!(!prunes || !found.is_empty(), "{name}: the input has no job; {fix}");
         jobs.extend(found);
     }
     ensure!(!jobs.is_empty(), "the input has no job");

@@ -62,7 +62,10 @@ pub async fn stop(
         let mut to_disable: Vec<_> = pruned.iter().copied().filter(can_start).collect();
         let running = writer.dkron.find_running(&families).await?;
         if let Some(running) = &running {
-            ensure!(wait_began.elapsed() <= timeout, "{running}; wait for the end, or raise --timeout");
+            ensure!(
+                wait_began.elapsed() <= timeout,
+                "{running}; wait for the end, raise --timeout, or use `dkron-ha jobs stop`"
+            );
             if !has_announced_wait {
                 has_announced_wait = true;
                 writeln!(stderr(), "Waiting before the prune, because {running}")?;

@@ -104,7 +104,9 @@ async fn start(client: &Client, set: Option<&str>, name: &str, force: bool) -> a
                 Overlap::Blocked => "an unfinished execution blocks it".into(),
                 Overlap::Unknown => "dkron fails to list its runs (pass --force if you know that it has none)".into(),
             };
-            let detail = format!("{name} forbids overlapping runs, and {reason}; wait for it, or see {status}");
+            let detail = format!(
+                "{name} forbids overlapping runs, and {reason}; wait for it, end it with `dkron-ha jobs stop`, or see {status}"
+            );
             bail!(JobError::new(RUN_IN_PROGRESS, detail));
         }
     }

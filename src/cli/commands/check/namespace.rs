@@ -127,7 +127,7 @@ impl NamespaceSnapshot<'_> {
             None => format!("the namespace lacks the label {opt_in_label}"),
         };
         let command = format!("kubectl label --overwrite namespace {name} {opt_in_label}");
-        Ok(fault(&problem, &format!("if dkron is running there, dkron-ha opt-in -n {name}; otherwise {command}")))
+        Ok(fault(&problem, &format!("{command}  # for a running dkron, instead: dkron-ha opt-in -n {name}")))
     }
 
     fn objects(&self) -> ApiResult<NamespaceObjects<'_>> {

@@ -7,7 +7,7 @@ use std::io::Write as _;
 
 use kube::Client;
 
-use super::request::{Posted, wait_until_checked};
+use super::request::{CheckedRuns, Posted, wait_until_checked};
 use super::run_missed::{ensure_answered, format_groups};
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::terminal::output::stdout;
@@ -16,13 +16,15 @@ use crate::job_runs::requests::{Action, Selection};
 
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
-    announce_cluster(client, &find_leader_pod(client, set).await?)?;
-    let audit = with_progress("Waiting for the check of the runs", wait_until_checked(client, set)).await?;
+    let leader = find_leader_pod(client, set).await?;
+    announce_cluster(client, &leader)?;
+    let CheckedRuns { leader, until } =
+        with_progress("Waiting for the check of the runs", wait_until_checked(client, set, leader)).await?;
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
     let mut answers = None;
-    let result = Posted::new(client, set, audit.checked_until, Action::Dismiss { jobs }).complete(&mut answers).await;
+    let result = Posted::new(client, set, leader, until, Action::Dismiss { jobs }).complete(&mut answers).await;
     let answers = answers.unwrap_or_default();
-    write!(stdout(), "{}", format_groups(&answers, audit.checked_until)?)?;
+    write!(stdout(), "{}", format_groups(&answers, until)?)?;
     result?;
 
     ensure_answered(client, set, names, &answers)?;

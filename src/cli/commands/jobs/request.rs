@@ -24,7 +24,6 @@ use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
 use crate::common::names::annotation;
-use crate::job_runs::overview::response::AuditStatus;
 use crate::job_runs::requests::{Action, Answer, JobAnswer, Reply, Request};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,12 +43,17 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(150);
 /// The command ends before its request [expires](crate::job_runs::requests::LIFETIME).
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Waits until the leader's sidecar has checked the runs that were due before its scheduler started, and in a pause
-/// that has just ended.
-pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::Result<AuditStatus> {
+/// A leader whose sidecar has checked the runs that were due up to `until`.
+pub struct CheckedRuns {
+    pub leader: Pod,
+    pub until: Timestamp,
+}
+
+/// Waits until the sidecar of the leader `pod`, or of its successor, has checked the runs that were due before its
+/// scheduler started, and in a pause that has just ended.
+pub async fn wait_until_checked(client: &Client, set: Option<&str>, mut pod: Pod) -> anyhow::Result<CheckedRuns> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
-        let pod = find_leader_pod(client, set).await?;
         ensure!(pod.metadata.is_injected(), JobError::new(RUNS_NOT_CHECKED, "the leader is not injected"));
         let status = fetch_jobs_status(client, &pod).await?;
         // The time of the last resume is from another machine, whose clock may be far ahead. So it only counts in the
@@ -58,12 +62,13 @@ pub async fn wait_until_checked(client: &Client, set: Option<&str>) -> anyhow::R
         let resumed_at = resumed_at.filter(|_| Instant::now() + CHECK_TIMEOUT / 2 < deadline);
         let needed_until = status.running_since.max(resumed_at);
         if let Some(audit) = status.audit.filter(|audit| Some(audit.checked_until) >= needed_until) {
-            return Ok(audit);
+            return Ok(CheckedRuns { leader: pod, until: audit.checked_until });
         }
         let (name, namespace) = (pod.metadata.name(), client.default_namespace());
         let problem = format!("the sidecar of {name} has not checked the runs; see `dkron-ha status -n {namespace}`");
         ensure!(Instant::now() < deadline, JobError::new(RUNS_NOT_CHECKED, problem));
         sleep(POLL_INTERVAL).await;
+        pod = find_leader_pod(client, set).await?;
     }
 }
 
@@ -72,13 +77,16 @@ pub struct Posted<'a> {
     client: &'a Client,
     set: Option<&'a str>,
     request: Request,
+    /// The leader that the caller has just found, for the first poll. Later polls look for the leader again.
+    first_leader: Option<Pod>,
     /// The pods that may have the annotation.
     pods: Vec<String>,
 }
 
 impl<'a> Posted<'a> {
-    pub fn new(client: &'a Client, set: Option<&'a str>, until: Timestamp, action: Action) -> Self {
-        Self { client, set, request: Request { id: fastrand::u32(..), until, action }, pods: Vec::new() }
+    pub fn new(client: &'a Client, set: Option<&'a str>, leader: Pod, until: Timestamp, action: Action) -> Self {
+        let request = Request { id: fastrand::u32(..), until, action };
+        Self { client, set, request, first_leader: Some(leader), pods: Vec::new() }
     }
 
     /// Keeps `answers` up to date until all are final, or a signal ends the command, and then withdraws the request.
@@ -90,7 +98,10 @@ impl<'a> Posted<'a> {
 
     /// Makes sure that the leader has the request, and returns its reply if it has one yet.
     pub async fn poll(&mut self) -> anyhow::Result<Option<Reply>> {
-        let pod = find_leader_pod(self.client, self.set).await?;
+        let pod = match self.first_leader.take() {
+            Some(pod) => pod,
+            None => find_leader_pod(self.client, self.set).await?,
+        };
         let (name, key) = (pod.metadata.name(), self.request.annotation());
         if pod.metadata.annotation(&key).is_none() {
             self.pods.push(name.to_owned());

@@ -52,13 +52,14 @@ impl InTurn<'_> {
 
     /// Has the sidecar start one job, stores its answer in `entry`, and waits for the run. Fails if the run does.
     async fn start(&self, entry: &mut JobAnswer, interrupts: &mut Interrupts) -> anyhow::Result<()> {
-        let leader = PodProxy::to_dkron(self.client, &find_leader_pod(self.client, self.set).await?);
+        let pod = find_leader_pod(self.client, self.set).await?;
+        let leader = PodProxy::to_dkron(self.client, &pod);
         let (dkron, name) = (Dkron(&leader), printable(&entry.job));
         let before = dkron.executions_or_empty(&entry.job).await?;
         let job = interrupts.watch(async { Ok(dkron.job(&entry.job).await?) }).await?;
         let action = Action::Named { since: self.since, jobs: [entry.job.clone()].into(), is_plan: false };
         let mut answers = None;
-        let result = Posted::new(self.client, self.set, self.until, action).complete(&mut answers).await;
+        let result = Posted::new(self.client, self.set, pod, self.until, action).complete(&mut answers).await;
         let answer = answers.into_iter().flatten().find(|answer| answer.job == entry.job);
         entry.answer = answer.map_or(Answer::Unconfirmed, |answer| answer.answer);
         result?;

@@ -11,7 +11,7 @@ use anyhow::ensure;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
-use super::request::{Posted, wait_until_checked};
+use super::request::{CheckedRuns, Posted, wait_until_checked};
 use super::run_in_turn::InTurn;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::Exit;
@@ -34,10 +34,10 @@ pub struct RunMissed<'a> {
 
 impl RunMissed<'_> {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
-        announce_cluster(client, &find_leader_pod(client, self.set).await?)?;
-        let until = with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set))
-            .await?
-            .checked_until;
+        let leader = find_leader_pod(client, self.set).await?;
+        announce_cluster(client, &leader)?;
+        let CheckedRuns { leader, until } =
+            with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set, leader)).await?;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);
         let wants_plan = self.is_dry_run || self.waits;
         let action = match (self.jobs, wants_plan) {
@@ -46,7 +46,7 @@ impl RunMissed<'_> {
             (jobs, is_plan) => Action::Named { since, jobs: jobs.iter().cloned().collect(), is_plan },
         };
         let mut answers = None;
-        let mut result = Posted::new(client, self.set, until, action).complete(&mut answers).await;
+        let mut result = Posted::new(client, self.set, leader, until, action).complete(&mut answers).await;
         if let Some(plan) = answers.as_mut().filter(|_| self.waits && result.is_ok()) {
             result = Box::pin(InTurn { client, set: self.set, since, until }.start_all(plan)).await;
         }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::missed;
 use super::named_job::{describe, read_job, require_status};
-use super::request::{POLL_INTERVAL, Posted, wait_until_checked};
+use super::request::{CheckedRuns, POLL_INTERVAL, Posted, wait_until_checked};
 use crate::cli::cluster::api_client::PodProxy;
 use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::describe_error;
@@ -57,9 +57,10 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     if !timeout_at(deadline, missed::read(client, set, None)).await??.has_open_run_of(name) {
         return Ok(());
     }
-    let checked_until = timeout_at(deadline, wait_until_checked(client, set)).await??.checked_until;
+    let checked = async { wait_until_checked(client, set, find_leader_pod(client, set).await?).await };
+    let CheckedRuns { leader, until } = timeout_at(deadline, checked).await??;
     let action = Action::Record { job: name.into() };
-    let mut posted = Posted::new(client, set, at.unwrap_or(checked_until), action);
+    let mut posted = Posted::new(client, set, leader, at.unwrap_or(until), action);
     let reply = async {
         while posted.poll().await?.is_none() {
             sleep(POLL_INTERVAL).await;

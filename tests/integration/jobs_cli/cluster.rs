@@ -74,6 +74,10 @@ pub struct State {
     pub writes: usize,
     /// All further writes fail once there have been this many.
     pub write_limit: Option<usize>,
+    /// The scheduler is stopped once there have been this many writes.
+    pub scheduler_stops_at: Option<usize>,
+    /// How many writes there had been when the sidecar was last told to read the jobs.
+    pub reported_writes: usize,
     /// The number of saves that dkron confirms and then undoes.
     pub undone_saves: usize,
     /// Whether each attempt of a run succeeds. Each read of the executions shows one more.
@@ -81,6 +85,8 @@ pub struct State {
     shown_attempts: Option<usize>,
     /// The last request to the sidecar.
     pub request: Value,
+    /// How often the sidecar is unavailable once it has a request, as it is after its server has stepped down.
+    pub unavailable_replies: usize,
     pub objects: Objects,
     pub refuses_secrets: bool,
     /// The jobs of the backup, unless it is the same as the cluster's.
@@ -117,9 +123,20 @@ impl State {
             }
             (_, "dkron-ha-jobs") if self.refuses_secrets => return StatusCode::FORBIDDEN.into_response(),
             (_, "dkron-ha-jobs") => json!({"metadata": {}, "data": {"dkron_latest.json.gz": self.read_backup()}}),
-            (_, "isleader" | "jobs-changed") => Value::Null,
+            (_, "isleader") => Value::Null,
+            (_, "jobs-changed") => {
+                self.reported_writes = self.writes;
+                Value::Null
+            }
+            (_, "jobs-status") if !self.request.is_null() && self.unavailable_replies > 0 => {
+                self.unavailable_replies -= 1;
+                return StatusCode::SERVICE_UNAVAILABLE.into_response();
+            }
             (_, "jobs-status") => self.sidecar_status(),
-            (_, "vars") => return "{\n\"scheduler_started\": 1\n}".into_response(),
+            (_, "vars") => {
+                let is_running = self.scheduler_stops_at.is_none_or(|writes| self.writes < writes);
+                return format!("{{\n\"scheduler_started\": {}\n}}", u8::from(is_running)).into_response();
+            }
             (_, "v1") => json!({"tags": {}}),
             (_, "members") => json!([]),
             (_, "busy") if self.running.is_some() => {

@@ -77,6 +77,39 @@ async fn a_save_that_dkron_undoes_is_repeated() {
 }
 
 #[tokio::test]
+async fn the_sidecar_is_told_of_the_last_save() {
+    for undone_saves in [0, 2] {
+        let cluster = Cluster::with_jobs(&json!([job("a", &json!({}))])).await;
+        for (writes, command) in (1..).zip(["pause", "resume"]) {
+            cluster.state().undone_saves = undone_saves;
+            cluster.ok(&[command, "a"], "").await;
+            assert_eq!(cluster.state().reported_writes, writes, "{command} with {undone_saves} undone saves");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_sidecar_is_told_of_a_resume_that_dkron_rejects_in_part() {
+    let cluster = Cluster::with_jobs(&json!([job("accepted", &json!({})), job("refused", &json!({}))])).await;
+    cluster.ok(&["pause", "--all"], "").await;
+    cluster.state().rejected_text = Some("refused".into());
+    assert_eq!(cluster.run(&["resume", "--all"], "").await.code, 1);
+    assert_eq!(cluster.summary(), "accepted -refused");
+    assert_eq!(cluster.state().reported_writes, 3);
+}
+
+#[tokio::test]
+async fn a_pause_fails_if_no_scheduler_has_seen_its_last_save() {
+    for undone_saves in [0, 2] {
+        let cluster = Cluster::with_jobs(&json!([job("a", &json!({}))])).await;
+        cluster.state().undone_saves = undone_saves;
+        cluster.state().scheduler_stops_at = Some(1);
+        let output = cluster.run(&["pause", "a"], "").await;
+        assert!(output.code == 1 && output.stderr.contains("the leader has changed"), "{output:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_pause_says_so_if_it_cannot_check_the_backup() {
     for refuses_secrets in [false, true] {
         let cluster = Cluster::with_jobs(&jobs()).await;

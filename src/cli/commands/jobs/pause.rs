@@ -98,8 +98,8 @@ impl PauseTarget {
         let jobs = read_definitions(&listed, &pausable)?;
         let mut pauses = pauses_of(&jobs);
         pause::begin(&mut pauses, &pause);
-        let saved = save(writer, &listed, &pauses).await?;
-        report_changed_jobs(client, &writer.dkron.pod).await;
+        let saved = save(writer, &listed, &pauses).await;
+        let saved = confirm_saves(writer.dkron, saved, report_changed_jobs(client, &writer.dkron.pod)).await?;
 
         print_paused(&saved, &pause)?;
         let unpausable = unpausable.into_iter().map(|job| &*job.name);
@@ -131,7 +131,7 @@ impl PauseTarget {
         let changed: Selection<'_> = after.clone().into_iter().filter(is_changed).collect();
         let (saved, local_zone) =
             tokio::join!(save(writer, &listed, &changed), zones::read_local(leader.client, &leader.pod));
-        saved?;
+        confirm_saves(leader, saved, report_resume(leader)).await?;
 
         let now = Timestamp::now();
         let resumed: Vec<_> = jobs.iter().filter(|job| after[&*job.name].is_none()).collect();
@@ -141,11 +141,6 @@ impl PauseTarget {
         self.report_remaining(&after, !changed.is_empty())?;
 
         if leader.is_injected {
-            // Without the annotation, a `jobs run` that follows at once may find the job still paused.
-            let name = leader.pod.metadata.name();
-            let annotated = annotate(leader.client, name, annotation::RESUMED_AT, Some(now.to_string()));
-            _ = tokio::join!(annotated, report_changed_jobs(leader.client, &leader.pod));
-
             let zones = Zones::BuiltIn { local: local_zone.or(Zones::UTC.get("UTC")) };
             let due = DueInPause::count(&resumed, &zones, now);
             let place = place(leader.client, self.set.as_deref());
@@ -272,13 +267,12 @@ async fn save(
     listed: &JobSource,
     pauses: &Selection<'_>,
 ) -> anyhow::Result<BTreeMap<Box<str>, Pauses>> {
-    let advice = "not all jobs were changed; it is safe to repeat the command";
     let save = async |listed: &JobSource, jobs: Vec<&JobSummary>| {
         let phases = plan::change_pauses(&listed.jobs, &jobs, |job| pauses[&*job.name].as_ref());
         writer.apply_all(&phases, listed).await?.rejection().map_or(Ok(()), Err)
     };
     let is_selected = |job: &&JobSummary| pauses.contains_key(&*job.name);
-    save(listed, listed.jobs.iter().filter(is_selected).collect()).await.context(advice)?;
+    save(listed, listed.jobs.iter().filter(is_selected).collect()).await?;
     let save_again = async |current: &JobSource| {
         let found = find_pauses(current, pauses)?;
         // A job that its owner has disabled meanwhile stays as it is.
@@ -291,12 +285,34 @@ async fn save(
         save(current, left).await?;
         Ok(true)
     };
-    let mut found = BTreeMap::new();
-    if !pauses.is_empty() {
-        found = find_pauses(&save_until_settled(writer.dkron, save_again).await.context(advice)?, pauses)?;
+    if pauses.is_empty() {
+        return Ok(BTreeMap::new());
     }
-    // A new leader's scheduler ignores what is saved before it starts.
-    let is_running = Dkron(writer.dkron).is_scheduler_running().await.context(advice)?;
-    ensure!(is_running != Some(false), "the leader has changed; repeat the command");
-    Ok(found)
+    find_pauses(&save_until_settled(writer.dkron, save_again).await?, pauses)
+}
+
+/// Returns the result of [`save`], if the leader's scheduler is still running. It tells the sidecar even after a
+/// failure, because some jobs may have changed.
+async fn confirm_saves<T>(
+    leader: &Leader<'_>,
+    saved: anyhow::Result<T>,
+    tell_sidecar: impl Future<Output = ()>,
+) -> anyhow::Result<T> {
+    let advice = "not all jobs were changed; it is safe to repeat the command";
+    let dkron = Dkron(leader);
+    let (is_running, ()) = tokio::join!(dkron.is_scheduler_running(), tell_sidecar);
+    let saved = saved.context(advice)?;
+    // A new leader's scheduler ignores what is saved before it starts, and a former leader's last list may be outdated.
+    ensure!(is_running.context(advice)? != Some(false), "the leader has changed; repeat the command");
+    Ok(saved)
+}
+
+/// Tells the leader's sidecar that jobs have just been resumed. Otherwise a `jobs run` that follows at once may find its
+/// job still paused.
+async fn report_resume(leader: &Leader<'_>) {
+    if leader.is_injected {
+        let (name, now) = (leader.pod.metadata.name(), Timestamp::now());
+        let annotated = annotate(leader.client, name, annotation::RESUMED_AT, Some(now.to_string()));
+        _ = tokio::join!(annotated, report_changed_jobs(leader.client, &leader.pod));
+    }
 }

@@ -118,3 +118,13 @@ async fn missed_starts_nothing_for_a_name_of_both_the_cluster_and_a_job() {
     assert!(output.code == 1 && output.stderr.contains("`--missed --set dkron`"), "{output:?}");
     assert_eq!(cluster.state().request, Value::Null);
 }
+
+#[tokio::test]
+async fn a_request_looks_for_the_leader_again_if_the_one_that_it_was_given_fails() {
+    for (unavailable_replies, code) in [(1, 0), (2, 1)] {
+        let cluster = Cluster::with_jobs(&json!([])).await;
+        cluster.state().unavailable_replies = unavailable_replies;
+        let output = cluster.run(&["run", "--missed"], "").await;
+        assert_eq!((output.code, cluster.state().unavailable_replies), (code, 0), "{output:?}");
+    }
+}

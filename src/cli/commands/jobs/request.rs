@@ -98,17 +98,23 @@ impl<'a> Posted<'a> {
 
     /// Makes sure that the leader has the request, and returns its reply if it has one yet.
     pub async fn poll(&mut self) -> anyhow::Result<Option<Reply>> {
-        let pod = match self.first_leader.take() {
-            Some(pod) => pod,
-            None => find_leader_pod(self.client, self.set).await?,
-        };
+        // The caller's leader may have stepped down since, so its failure does not count.
+        if let Some(pod) = self.first_leader.take()
+            && let Ok(reply) = self.poll_pod(&pod).await
+        {
+            return Ok(reply);
+        }
+        self.poll_pod(&find_leader_pod(self.client, self.set).await?).await
+    }
+
+    async fn poll_pod(&mut self, pod: &Pod) -> anyhow::Result<Option<Reply>> {
         let (name, key) = (pod.metadata.name(), self.request.annotation());
         if pod.metadata.annotation(&key).is_none() {
             self.pods.push(name.to_owned());
             let result = annotate(self.client, name, &key, Some(serde_json::to_string(&self.request)?)).await;
             result.with_context(|| format!("cannot patch the pod {name}"))?;
         }
-        let replies = fetch_jobs_status(self.client, &pod).await?.audit.map(|audit| audit.replies);
+        let replies = fetch_jobs_status(self.client, pod).await?.audit.map(|audit| audit.replies);
         Ok(replies.into_iter().flatten().find(|reply| reply.id == self.request.id))
     }
 

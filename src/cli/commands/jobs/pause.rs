@@ -129,11 +129,14 @@ impl PauseTarget {
         pause::end(&mut after, &scope, self.reason().as_deref());
         let is_changed = |(name, pauses): &(&str, Option<Pauses>)| pauses.is_none() || before[name] != *pauses;
         let changed: Selection<'_> = after.clone().into_iter().filter(is_changed).collect();
-        let (saved, local_zone) =
-            tokio::join!(save(writer, &listed, &changed), zones::read_local(leader.client, &leader.pod));
-        confirm_saves(leader, saved, report_resume(leader)).await?;
+        let resume = async {
+            let saved = save(writer, &listed, &changed).await;
+            let now = Timestamp::now();
+            confirm_saves(leader, saved, report_resume(leader, now)).await.map(|_| now)
+        };
+        let (resumed_at, local_zone) = tokio::join!(resume, zones::read_local(leader.client, &leader.pod));
+        let now = resumed_at?;
 
-        let now = Timestamp::now();
         let resumed: Vec<_> = jobs.iter().filter(|job| after[&*job.name].is_none()).collect();
         writeln!(stdout(), "resumed {}", count_of(resumed.len(), "job"))?;
         let marked = resumed.iter().filter(|job| Mark::of(job).is_some_and(Mark::is_backed_up));
@@ -299,19 +302,22 @@ async fn confirm_saves<T>(
     tell_sidecar: impl Future<Output = ()>,
 ) -> anyhow::Result<T> {
     let advice = "not all jobs were changed; it is safe to repeat the command";
-    let dkron = Dkron(leader);
-    let (is_running, ()) = tokio::join!(dkron.is_scheduler_running(), tell_sidecar);
-    let saved = saved.context(advice)?;
-    // A new leader's scheduler ignores what is saved before it starts, and a former leader's last list may be outdated.
-    ensure!(is_running.context(advice)? != Some(false), "the leader has changed; repeat the command");
-    Ok(saved)
+    let confirm = async {
+        let saved = saved.context(advice)?;
+        // A new leader's scheduler ignores what is saved before it starts, and a former leader's list may be outdated.
+        let is_running = Dkron(leader).is_scheduler_running().await.context(advice)?;
+        ensure!(is_running != Some(false), "the leader has changed; repeat the command");
+        Ok(saved)
+    };
+    let (confirmed, ()) = tokio::join!(confirm, tell_sidecar);
+    confirmed
 }
 
 /// Tells the leader's sidecar that jobs have just been resumed. Otherwise a `jobs run` that follows at once may find its
 /// job still paused.
-async fn report_resume(leader: &Leader<'_>) {
+async fn report_resume(leader: &Leader<'_>, now: Timestamp) {
     if leader.is_injected {
-        let (name, now) = (leader.pod.metadata.name(), Timestamp::now());
+        let name = leader.pod.metadata.name();
         let annotated = annotate(leader.client, name, annotation::RESUMED_AT, Some(now.to_string()));
         _ = tokio::join!(annotated, report_changed_jobs(leader.client, &leader.pod));
     }

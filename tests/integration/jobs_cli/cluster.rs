@@ -114,29 +114,13 @@ impl State {
             (_, "version") => json!({"major": "1", "minor": "34", "gitVersion": "v1.34.0"}),
             (_, "pods") => json!({"metadata": {}, "items": [{"metadata": {"name": "dkron-0", "labels": labels}}]}),
             (_, "statefulsets") => json!({"metadata": {}, "items": []}),
-            ("PATCH", "dkron-0") => {
-                let patch: Value = serde_json::from_slice(body).expect("a patch");
-                let request =
-                    patch["metadata"]["annotations"].as_object().and_then(|all| all.values().next()?.as_str());
-                self.request = request.and_then(|json| serde_json::from_str(json).ok()).unwrap_or(self.request.clone());
-                json!({"metadata": {}})
-            }
+            ("PATCH", "dkron-0") => self.annotate(body),
             (_, "dkron-ha-jobs") if self.refuses_secrets => return StatusCode::FORBIDDEN.into_response(),
             (_, "dkron-ha-jobs") => json!({"metadata": {}, "data": {"dkron_latest.json.gz": self.read_backup()}}),
             (_, "isleader") => Value::Null,
-            (_, "jobs-changed") => {
-                self.reported_writes = self.writes;
-                Value::Null
-            }
-            (_, "jobs-status") if !self.request.is_null() && self.unavailable_replies > 0 => {
-                self.unavailable_replies -= 1;
-                return StatusCode::SERVICE_UNAVAILABLE.into_response();
-            }
-            (_, "jobs-status") => self.sidecar_status(),
-            (_, "vars") => {
-                let is_running = self.scheduler_stops_at.is_none_or(|writes| self.writes < writes);
-                return format!("{{\n\"scheduler_started\": {}\n}}", u8::from(is_running)).into_response();
-            }
+            (_, "jobs-changed") => return self.note_changed_jobs(),
+            (_, "jobs-status") => return self.sidecar_status(),
+            (_, "vars") => return self.scheduler_status(),
             (_, "v1") => json!({"tags": {}}),
             (_, "members") => json!([]),
             (_, "busy") if self.running.is_some() => {
@@ -175,7 +159,28 @@ impl State {
         json.to_string().into_response()
     }
 
-    fn sidecar_status(&self) -> Value {
+    fn annotate(&mut self, body: &[u8]) -> Value {
+        let patch: Value = serde_json::from_slice(body).expect("a patch");
+        let request = patch["metadata"]["annotations"].as_object().and_then(|all| all.values().next()?.as_str());
+        self.request = request.and_then(|json| serde_json::from_str(json).ok()).unwrap_or(self.request.clone());
+        json!({"metadata": {}})
+    }
+
+    fn note_changed_jobs(&mut self) -> Response {
+        self.reported_writes = self.writes;
+        Value::Null.to_string().into_response()
+    }
+
+    fn scheduler_status(&self) -> Response {
+        let is_running = self.scheduler_stops_at.is_none_or(|writes| self.writes < writes);
+        format!("{{\n\"scheduler_started\": {}\n}}", u8::from(is_running)).into_response()
+    }
+
+    fn sidecar_status(&mut self) -> Response {
+        if !self.request.is_null() && self.unavailable_replies > 0 {
+            self.unavailable_replies -= 1;
+            return StatusCode::SERVICE_UNAVAILABLE.into_response();
+        }
         let state = if self.is_restore_pending { "pending" } else { "saved" };
         let backup = if self.is_backup_failing {
             json!({"state": "failed", "error": "the Secret is forbidden", "synced": true})
@@ -183,7 +188,8 @@ impl State {
             json!({"state": state, "at": Timestamp::now(), "jobs": 1, "current": true})
         };
         let replies = self.request.get("id").map_or(json!([]), |id| json!([{"id": id, "jobs": []}]));
-        json!({"backup": backup, "audit": {"checkedUntil": Timestamp::now(), "replies": replies}})
+        let status = json!({"backup": backup, "audit": {"checkedUntil": Timestamp::now(), "replies": replies}});
+        status.to_string().into_response()
     }
 
     fn read_backup(&self) -> ByteString {

@@ -99,7 +99,8 @@ impl PauseTarget {
         let mut pauses = pauses_of(&jobs);
         pause::begin(&mut pauses, &pause);
         let saved = save(writer, &listed, &pauses).await;
-        let saved = confirm_saves(writer.dkron, saved, report_changed_jobs(client, &writer.dkron.pod)).await?;
+        let saved =
+            Box::pin(confirm_saves(writer.dkron, saved, report_changed_jobs(client, &writer.dkron.pod))).await?;
 
         print_paused(&saved, &pause)?;
         let unpausable = unpausable.into_iter().map(|job| &*job.name);
@@ -132,7 +133,7 @@ impl PauseTarget {
         let resume = async {
             let saved = save(writer, &listed, &changed).await;
             let now = Timestamp::now();
-            confirm_saves(leader, saved, report_resume(leader, now)).await.map(|_| now)
+            Box::pin(confirm_saves(leader, saved, report_resume(leader, now))).await.map(|_| now)
         };
         let (resumed_at, local_zone) = tokio::join!(resume, zones::read_local(leader.client, &leader.pod));
         let now = resumed_at?;

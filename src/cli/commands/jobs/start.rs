@@ -44,7 +44,8 @@ pub struct Start {
 /// Starts one run of a job, and returns once dkron has recorded its start. It does not wait for the end.
 pub async fn run(client: &Client, set: Option<&str>, name: &str, force: bool) -> anyhow::Result<Start> {
     let mut start = Box::pin(start(client, set, name, force)).await?;
-    if let Err(error) = record(client, set, name, start.execution.as_ref().map(Execution::dispatched_at)).await {
+    let dispatched_at = start.execution.as_ref().map(Execution::dispatched_at);
+    if let Err(error) = Box::pin(record(client, set, name, dispatched_at)).await {
         start.message =
             format!("{}\nThe list of missed runs may not show this start: {}", start.message, describe_error(&error));
     }
@@ -57,12 +58,13 @@ async fn record(client: &Client, set: Option<&str>, name: &str, at: Option<Times
     if !timeout_at(deadline, missed::read(client, set, None)).await??.has_open_run_of(name) {
         return Ok(());
     }
-    let checked = async { wait_until_checked(client, set, find_leader_pod(client, set).await?).await };
-    let CheckedRuns { leader, until } = timeout_at(deadline, checked).await??;
+    let leader = timeout_at(deadline, find_leader_pod(client, set)).await??;
+    let CheckedRuns { leader, until } =
+        timeout_at(deadline, Box::pin(wait_until_checked(client, set, leader))).await??;
     let action = Action::Record { job: name.into() };
     let mut posted = Posted::new(client, set, leader, at.unwrap_or(until), action);
     let reply = async {
-        while posted.poll().await?.is_none() {
+        while Box::pin(posted.poll()).await?.is_none() {
             sleep(POLL_INTERVAL).await;
         }
         Ok(())

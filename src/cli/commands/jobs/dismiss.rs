@@ -7,19 +7,14 @@ use std::io::Write as _;
 
 use kube::Client;
 
-use super::request::{CheckedRuns, Posted, wait_until_checked};
+use super::request::{CheckedRuns, Posted, find_checked_leader};
 use super::run_missed::{ensure_answered, format_groups};
-use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::terminal::output::stdout;
-use crate::cli::terminal::progress::with_progress;
 use crate::job_runs::requests::{Action, Selection};
 
 /// Dismisses the open misses of the jobs with these `names`, or of all jobs if there is no name.
 pub async fn run(client: &Client, set: Option<&str>, names: &[String]) -> anyhow::Result<()> {
-    let leader = find_leader_pod(client, set).await?;
-    announce_cluster(client, &leader)?;
-    let CheckedRuns { leader, until } =
-        with_progress("Waiting for the check of the runs", wait_until_checked(client, set, leader)).await?;
+    let CheckedRuns { leader, until } = find_checked_leader(client, set).await?;
     let jobs = if names.is_empty() { Selection::All } else { Selection::Named(names.iter().cloned().collect()) };
     let mut answers = None;
     let result = Posted::new(client, set, leader, until, Action::Dismiss { jobs }).complete(&mut answers).await;

@@ -16,10 +16,11 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::interrupts::Interrupts;
-use crate::cli::cluster::leader_pod::find_leader_pod;
+use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::cluster::observe_health::fetch_jobs_status;
 use crate::cli::exit::describe_error;
 use crate::cli::terminal::output::stderr;
+use crate::cli::terminal::progress::with_progress;
 use crate::common::diagnostics::RUNS_NOT_CHECKED;
 use crate::common::job_error::JobError;
 use crate::common::k8s::metadata::MetadataExt as _;
@@ -47,6 +48,13 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(600);
 pub struct CheckedRuns {
     pub leader: Pod,
     pub until: Timestamp,
+}
+
+/// Finds the leader, tells the user which cluster that is, and waits until its sidecar has checked the runs.
+pub async fn find_checked_leader(client: &Client, set: Option<&str>) -> anyhow::Result<CheckedRuns> {
+    let leader = find_leader_pod(client, set).await?;
+    announce_cluster(client, &leader)?;
+    with_progress("Waiting for the check of the runs", wait_until_checked(client, set, leader)).await
 }
 
 /// Waits until the sidecar of the leader `pod`, or of its successor, has checked the runs that were due before its

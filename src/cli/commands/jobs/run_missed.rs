@@ -11,12 +11,10 @@ use anyhow::ensure;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
 
-use super::request::{CheckedRuns, Posted, wait_until_checked};
+use super::request::{CheckedRuns, Posted, find_checked_leader};
 use super::run_in_turn::InTurn;
-use crate::cli::cluster::leader_pod::{announce_cluster, find_leader_pod};
 use crate::cli::exit::Exit;
 use crate::cli::terminal::output::stdout;
-use crate::cli::terminal::progress::with_progress;
 use crate::cli::terminal::text_wrap::{printable, wrap};
 use crate::common::diagnostics::JOB_NOT_AVAILABLE;
 use crate::common::job_error::JobError;
@@ -34,10 +32,7 @@ pub struct RunMissed<'a> {
 
 impl RunMissed<'_> {
     pub async fn run(&self, client: &Client) -> anyhow::Result<Exit> {
-        let leader = find_leader_pod(client, self.set).await?;
-        announce_cluster(client, &leader)?;
-        let CheckedRuns { leader, until } =
-            with_progress("Waiting for the check of the runs", wait_until_checked(client, self.set, leader)).await?;
+        let CheckedRuns { leader, until } = find_checked_leader(client, self.set).await?;
         let since = until.checked_sub(self.since).unwrap_or(Timestamp::UNIX_EPOCH);
         let wants_plan = self.is_dry_run || self.waits;
         let action = match (self.jobs, wants_plan) {

@@ -39,8 +39,8 @@ pub fn form_cluster(env: &TestEnv, size: u8, args: &[&str]) -> Result<Vec<Node>,
     let mut nodes = Vec::new();
     for host in 1..=size {
         let node = env.start_server(host, host, &[1], &args);
-        if !node.wait_for_http(seconds(15)) {
-            return Err(format!("{} never served HTTP:\n{}", node.name, node.log()).into());
+        if !node.wait_for_tags(seconds(15)) {
+            return Err(format!("{} never sent its tags:\n{}", node.name, node.log()).into());
         }
         nodes.push(node);
     }

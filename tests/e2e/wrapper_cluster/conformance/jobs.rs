@@ -181,7 +181,7 @@ pub fn tagged_servers(env: &TestEnv) -> Result<Vec<Node>, Failed> {
     for host in 1..=3 {
         let tag = format!("--tag=pod=dkron-{host}");
         nodes.push(env.start_server(host, host, &[1], &["--bootstrap-expect=3", &tag]));
-        assert!(nodes.last().is_some_and(|node| node.wait_for_http(seconds(15))));
+        assert!(nodes.last().is_some_and(|node| node.wait_for_tags(seconds(15))));
     }
     poll(seconds(20), || nodes.iter().all(|node| node.leader().is_some()).then_some(())).ok_or("no leader")?;
     Ok(nodes)

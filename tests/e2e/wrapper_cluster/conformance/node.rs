@@ -169,6 +169,14 @@ impl Node {
         poll(timeout, || self.get("/health").map(drop)).is_some()
     }
 
+    /// Returns whether the node sends its RPC tags to the other members within `timeout`. It serves HTTP before that.
+    ///
+    /// Wait for this before you start the next server of a new cluster. dkron bootstraps only on a join event, and Serf
+    /// merges a join and a change of tags into one update event. If that happens for every server, none bootstraps.
+    pub fn wait_for_tags(&self, timeout: Duration) -> bool {
+        poll(timeout, || self.log().contains("agent: Listen for events").then_some(())).is_some()
+    }
+
     /// The leader's name according to this node. A member without an RPC address does not count, because dkron 4 can
     /// report a starting member as the leader when there is none.
     pub fn leader(&self) -> Option<String> {
